@@ -144,7 +144,8 @@ async function uploadHere(
 export function listExisting({ clusterId, projects, records }: BackupDeps): Existing | undefined {
   const lineages = records.volumes().map(lineageOf);
   const names = [...new Set(projects.known().map(({ name }) => name))];
-  if (!records.current || lineages.length + names.length > MAX_LISTED) return undefined;
+  const isWhole = records.current && records.unreadableVolumes().length === 0;
+  if (!isWhole || lineages.length + names.length > MAX_LISTED) return undefined;
   return { cluster: clusterId, lineages, projects: names };
 }
 

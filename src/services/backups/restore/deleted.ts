@@ -1,13 +1,13 @@
 /** Keeps `--all` from bringing back the volumes and projects that their cluster no longer had. */
 import type { Ctx } from '../../../context.js';
-import { type Backup, byTime } from '../format.js';
+import { type Backup, byTime, type ProjectDescription } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ChosenBackups } from './choice.js';
 import { readProjectDescription, readVolumeDescription } from './descriptions.js';
 
 /**
  * Compares the backups with what the newest one lists as existing. A volume also comes back if it is of
- * another cluster or of an earlier version, if a description cannot be read, or if a project still names it.
+ * another cluster or of an earlier version, if a description cannot be read, or if a project still has it.
  */
 export async function withoutDeleted(
   ctx: Ctx,
@@ -32,18 +32,19 @@ export async function withoutDeleted(
   const gone: Backup[] = [];
   for (const backup of volumes.filter(({ lineage }) => !existing.lineages.includes(lineage)))
     if ((await readVolume(backup))?.existing?.cluster === existing.cluster) gone.push(backup);
+  if (gone.length === 0) return chosen;
 
   const goneProjects: string[] = [];
   const needed: Backup[] = [];
   for (const files of projects) {
     const own = volumes.filter(({ project }) => project === files.name);
-    if (!own.some((one) => gone.includes(one))) continue;
-    if (!existing.projects.includes(files.name) && own.every((one) => gone.includes(one))) {
+    if (!existing.projects.includes(files.name) && own.length > 0 && own.every((one) => gone.includes(one))) {
       goneProjects.push(files.name);
       continue;
     }
-    const named = (await readProject(files))?.configuration.volumes;
-    needed.push(...own.filter(({ name }) => named?.includes(name) ?? true));
+    const description = await readProject(files);
+    const names = description && volumeNamesOf(description);
+    needed.push(...(names ? gone.filter(({ name }) => names.includes(name)) : own));
   }
 
   const deleted = gone.filter((one) => !needed.includes(one));
@@ -61,4 +62,9 @@ export async function withoutDeleted(
       ...deleted.filter(stays).map(({ name }) => noteOn(`volume ${name}`, name)),
     ],
   };
+}
+
+/** The Compose files name neither anonymous volumes nor those of converted directories. */
+function volumeNamesOf({ configuration, objects, volumes }: ProjectDescription): string[] {
+  return [...configuration.volumes, ...volumes, ...(objects?.volumes ?? []).map(({ name }) => name)];
 }

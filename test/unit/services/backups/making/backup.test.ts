@@ -16,6 +16,7 @@ import { AppError } from '../../../../../src/errors.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';
+import { KnownVolumes } from '../../../../../src/volumes/records/known-volumes.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
@@ -68,6 +69,17 @@ it.each(['local', 'rclone'])(
     expect(cluster.restic.stored[0]!.files['/openebs/volume.json']).not.toContain('hidden');
   },
 );
+
+it('lists no existing volumes while the record of one is unreadable', async () => {
+  const cluster = await start();
+  const unreadable = [{ name: 'other', createdAt: '', reason: 'a newer version has written it' }];
+  const spy = vi.spyOn(KnownVolumes.prototype, 'unreadableVolumes').mockReturnValue(unreadable);
+  onTestFinished(() => {
+    spy.mockRestore();
+  });
+  await cluster.backUp('db');
+  expect(JSON.parse(cluster.restic.stored[0]!.files['/openebs/volume.json']!)).not.toHaveProperty('existing');
+});
 
 it('backs up a volume in use with its options and labels, and stops nothing', async () => {
   const cluster = await start();

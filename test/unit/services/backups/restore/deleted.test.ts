@@ -18,7 +18,8 @@ const volume = (name: string, fields: object, project?: string): Saved => [
 ];
 const old = volume('old', { existing: existing('ours') }, 'shop');
 
-function shop(...volumes: string[]): Saved {
+/** @param others the volumes that it has although its Compose files do not name them */
+function shop(volumes: string[], others: string[] = []): Saved {
   const configuration = {
     source: { directory: '/srv', files: [], envFiles: [] },
     files: [],
@@ -27,7 +28,7 @@ function shop(...volumes: string[]): Saved {
   };
   return [
     { name: 'shop', project: 'shop', type: 'project' },
-    { host: 'one', configuration, images: [], volumes },
+    { host: 'one', configuration, images: [], volumes: [...volumes, ...others] },
   ];
 }
 
@@ -36,9 +37,17 @@ it.each<[string, Saved[], string[], string, string[]]>([
   ['no volume of another cluster', [volume('old', { existing: existing('theirs') })], [], 'old db', []],
   ['no volume of an earlier version', [volume('old', {})], [], 'old db', []],
   ['no volume with a damaged description', [volume('old', { options: 1 })], [], 'old db', []],
-  ['a deleted project', [old, shop('old')], [], 'db', ['backup restore --project shop']],
-  ['no volume that a project still names', [old, shop('old')], ['shop'], 'old db shop', []],
-  ['a volume that a project has given up', [old, shop()], ['shop'], 'db shop', ['backup restore old']],
+  ['a deleted project', [old, shop(['old'])], [], 'db', ['backup restore --project shop']],
+  ['no volume that a project still names', [old, shop(['old'])], ['shop'], 'old db shop', []],
+  ['no anonymous volume or directory of a project', [old, shop([], ['old'])], ['shop'], 'old db shop', []],
+  [
+    'no external volume of a project',
+    [volume('old', { existing: existing('ours') }), shop(['old'])],
+    ['shop'],
+    'old db shop',
+    [],
+  ],
+  ['a volume that a project has given up', [old, shop([])], ['shop'], 'db shop', ['backup restore old']],
 ])('leaves out %s', async (_, earlier, projects, restored, advice) => {
   const [restic, repository] = [new FakeRestic(), fakeRepository()];
   const all = [...earlier, volume('db', { existing: existing('ours', projects) })];
