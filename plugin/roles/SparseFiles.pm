@@ -9,6 +9,7 @@ my $MIN_HOLE_BYTES = 64 * 2**20;
 my $CHUNK_BYTES = 2**20;
 my ($SEEK_DATA, $SEEK_HOLE) = (3, 4);
 my $VANISHED = 24;
+my $ENXIO = 6;
 
 # Takes copy or compare; the time from which a change of a file makes its bytes count; and a command that ends with rsync, its options,
 # and the two directories.
@@ -142,15 +143,23 @@ sub parents_of {
 sub for_each_difference {
     my ($source, $copy, $handle) = @_;
     my $offset = 0;
-    while (my @starts = sort { $a <=> $b } map { sysseek($_, $offset, $SEEK_DATA) // () } $source, $copy) {
+    while (my @starts = sort { $a <=> $b } map { find_next($_, $offset, $SEEK_DATA) // () } $source, $copy) {
         $offset = 0 + $starts[0];
-        my ($end) = reverse sort { $a <=> $b } map { sysseek($_, $offset, $SEEK_HOLE) // $offset } $source, $copy;
+        my ($end) = reverse sort { $a <=> $b } map { find_next($_, $offset, $SEEK_HOLE) // $offset } $source, $copy;
         my $length = $end - $offset < $CHUNK_BYTES ? $end - $offset : $CHUNK_BYTES;
         my ($wanted, $found) = map { read_at($_, $offset, $length) } $source, $copy;
         return 0 if $wanted ne $found && !$handle->($offset, $wanted);
         $offset += $length;
     }
     return 1;
+}
+
+# Returns undef if the file has no more of that. Any other error must not pass for a hole, or the copy would lack data and count as equal.
+sub find_next {
+    my ($handle, $offset, $what) = @_;
+    my $found = sysseek $handle, $offset, $what;
+    die "cannot find the data of a sparse file: $!\n" if !defined $found && $! != $ENXIO;
+    return $found;
 }
 
 sub read_at {
