@@ -131,6 +131,15 @@ test('it shows which applications run', async () => {
   await shows(row('blog'), 'blog running');
 });
 
+test('a crash loop is no stop, although nothing protects the application', async () => {
+  const looping = ['--restart', 'always', '-l', 'com.docker.compose.project=loop', 'lab', 'false'];
+  await web3.ok('run', '-d', '--name', 'loop-app', ...looping);
+  await shows(region('Problems'), /^loop is down.* loop-app keeps restarting/);
+  await shows(row('loop'), 'loop down');
+  await web3.ok('rm', '-f', 'loop-app');
+  await shows(page.locator('h1'), 'All is well');
+});
+
 test('the timeline of an application has each snapshot once, and its commands go back', async () => {
   await row('shop').getByRole('link').click();
   await shows(point('Before update'), 'shop:1.4 → shop:1.5');

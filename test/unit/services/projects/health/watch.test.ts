@@ -125,6 +125,21 @@ describe('the update that a failure advises to undo', () => {
     expect(await host.check()).toEqual({ containers: [{ name: WEB, fault: 'keeps restarting' }] });
   });
 
+  it.for(['good', undefined])('is never one without data, but the snapshot before: %s', async (earlier) => {
+    const host = await watched();
+    const { shop } = host;
+    if (earlier !== undefined) await shop.takeSnapshot(earlier);
+    shop.pull(web.image, 'second');
+    shop.reports = false;
+    await shop.restart(() => shop.composeRun('web'));
+    shop.reports = true;
+    await shop.composeUp();
+    await shop.inspect();
+    expect((await shop.updates())[0]?.update?.failure).toBeDefined();
+    host.crash(WEB, 3);
+    expect(await host.check()).toEqual({ containers: [expect.anything()], update: earlier });
+  });
+
   it('is none after a day', async () => {
     const host = await failedUpdate();
     host.shop.wait(25 * HOUR_MS);
