@@ -79,7 +79,7 @@ describe.skipIf(whyNoConda !== null)('a project', () => {
     expect(printed).toMatch(/^last backup .* in repository nas/m);
     expect(await blog.run('docker openebs backup browse -p blog --path data')).toContain('post');
     await blog.run(
-      'docker openebs project unprotect --yes; docker compose down; docker openebs backup repo rm nas --force',
+      'docker openebs project unprotect --yes; docker compose down; docker openebs backup repo rm nas --force --yes',
     );
   });
 
