@@ -54,9 +54,14 @@ export const coreCodes = {
     onlyIf: 'you have restored the volume',
   },
   'path-not-seen': { means: 'a container started before its data', command: 'docker restart NAME' },
-  'path-renamed': { means: 'a project directory was renamed', noCommand: 'rename it back' },
+  'path-renamed': { means: 'a project directory was renamed', command: 'mv -T NEW OLD' },
 
   'volume-failed': { means: 'a volume has an error', noCommand: 'fix the cause that it names' },
+  'volume-lost': {
+    means: 'the data of a volume is missing',
+    command: 'volume forget NAME',
+    onlyIf: 'you cannot bring it back',
+  },
   'volume-full': { means: 'a volume is full', command: 'volume resize NAME SIZE' },
   'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
   'volume-out-of-files': { means: 'a volume is running out of inodes', command: 'volume resize NAME SIZE' },
@@ -78,6 +83,7 @@ export const coreCodes = {
     means: 'the disk of a pool is full, or nearly',
     noCommand: 'free space, or enlarge the disk',
   },
+  'pool-image-full': { means: 'a pool of a fixed size is full, or nearly', command: 'pool resize NAME SIZE' },
   'ceph-unavailable': { means: 'hosts cannot use a Ceph pool', noCommand: 'repair Ceph, or the network' },
   'ceph-full': { means: 'your Ceph pool is full, or nearly', noCommand: 'raise its quota, or add OSDs' },
 

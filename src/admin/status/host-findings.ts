@@ -6,6 +6,7 @@ import { namesOfNodes } from '../host-names.js';
 import { span } from '../../lib/duration.js';
 import { LOG_COMMAND } from '../../lib/finding.js';
 import { about, type Documents, type Finding, note, wrong } from './finding.js';
+import { fullImage } from './space-findings.js';
 import { type Advice, advice, command, joinAdvice, onHost } from '../../lib/remedy.js';
 
 /** Reports the hosts whose own disk fails. For this host, that also works without etcd. */
@@ -52,7 +53,7 @@ export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Docume
         unavailableNode(node, nameOf(id), volumes),
       );
     if (node.isStopped === true) yield about(failure, stoppedPlugin(node, nameOf(id), volumes));
-    else if (state === 'alive') yield* poolFindings(node, host, volumes);
+    else if (state === 'alive') yield* poolFindings(node, nameOf(id), volumes);
     if (duplicate !== undefined)
       yield wrong(
         'host-duplicate',
@@ -98,10 +99,11 @@ function stoppedPlugin({ id }: NodeMessage, host: string, volumes: readonly Volu
 }
 
 function* poolFindings(
-  { id, self, fullPools = [], unmountedPools = [] }: NodeMessage,
-  host: string,
+  { id, self, pools, fullPools = [], unmountedPools = [] }: NodeMessage,
+  hostName: string,
   volumes: readonly VolumeMessage[],
 ): Generator<Finding> {
+  const host = `host ${hostName}`;
   // On this host, the task that mounts the pools reports the failure with its cause.
   const namesIn = (pool: string) =>
     volumes.filter(({ status }) => status.node === id && status.pool === pool).map(({ name }) => name);
@@ -121,12 +123,12 @@ function* poolFindings(
     const what = `pool ${pool} is full`;
     const todo = 'free some space on the disk of the pool';
     const key = `pool ${pool} on ${host}`;
+    const finding = pools[pool]?.isFixedImage
+      ? fullImage(pool, hostName, what)
+      : wrong('pool-full', host, what, todo);
     yield names.length > 0
-      ? about(
-          { key, volumes: names },
-          wrong('pool-full', host, what, todo, `writes to ${few(names)} may fail`),
-        )
-      : about({ key }, note('pool-full', host, `${what}, so it has no space for new volumes`, todo));
+      ? { ...finding, key, volumes: names, meanwhile: `writes to ${few(names)} may fail` }
+      : { ...finding, key, level: 'note', what: `${what}, so it has no space for new volumes` };
   }
 }
 

@@ -10,7 +10,7 @@ import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../host-names.js';
 import type { NodeMessage, VolumeMessage } from '../messages.js';
 import { about, type Documents, type Finding, wrong } from './finding.js';
-import { advice, command } from '../../lib/remedy.js';
+import { advice, command, onHost } from '../../lib/remedy.js';
 
 const PROBLEM_FREE_SHARE = 0.1;
 /** A note begins with this much more free space than the problem. */
@@ -72,6 +72,13 @@ function nearlyOutOfFiles({ name, status: { files = 0, freeFiles = 0 } }: Volume
   );
 }
 
+/** Free space on the disk of its image does not help a pool of a fixed size. */
+export function fullImage(pool: string, host: string, what: string): Finding {
+  const resize = onHost(host, command`docker openebs pool resize ${pool} SIZE`);
+  const todo = advice`delete files or snapshots, or make the pool larger: on host ${host}, run "${resize}"`;
+  return wrong('pool-image-full', `host ${host}`, what, todo);
+}
+
 /** Reports the pools of one disk together. host-findings.ts reports those that are full. */
 function* diskFindings(
   { fullPools = [], id, pools }: NodeMessage,
@@ -86,12 +93,15 @@ function* diskFindings(
       continue;
     const stored = volumes.filter(({ status }) => status.node === id && names.includes(status.pool ?? ''));
     const freeBytes = Math.max(0, first.freeBytes - reserveOf(first));
-    const finding = wrong(
-      'pool-full',
-      `host ${host}`,
-      `the disk of ${names.length === 1 ? 'pool' : 'the pools'} ${few(names)} is nearly full: volumes can write ${size(freeBytes)} more`,
-      'free some space there, or make the disk larger. "docker openebs snapshot ls" and "docker system df" show what may go',
-    );
+    const nearly = `is nearly full: volumes can write ${size(freeBytes)} more`;
+    const finding = first.isFixedImage
+      ? fullImage(first.name, host, `pool ${first.name} ${nearly}`)
+      : wrong(
+          'pool-full',
+          `host ${host}`,
+          `the disk of ${names.length === 1 ? 'pool' : 'the pools'} ${few(names)} ${nearly}`,
+          'free some space there, or make the disk larger. "docker openebs snapshot ls" and "docker system df" show what may go',
+        );
     if (stored.length > 0)
       yield* graded(
         freeBytes,

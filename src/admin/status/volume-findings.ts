@@ -38,10 +38,16 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
     };
     const [object, what] = [`volume ${name}`, `${state}${where}: ${error}`];
     const resize = command`docker openebs volume resize ${name} SIZE`;
+    const forget = command`docker openebs volume forget ${name}`;
     if (error !== '' && state === 'full')
       yield about(
         scope,
         wrong('volume-full', object, what, advice`delete files, or run "${resize}"; ${details}`),
+      );
+    else if (error !== '' && state === 'lost')
+      yield about(
+        scope,
+        wrong('volume-lost', object, what, advice`if you cannot bring its data back, run "${forget}"`),
       );
     else if (error !== '') yield about(scope, wrong('volume-failed', object, what, details));
     else if (['creating', 'removing'].includes(state)) yield note('volume-changing', object, state + where);

@@ -15,6 +15,8 @@ export const hostPoolsShape = z.record(
     disk: z.string().optional(),
     /** The part of `freeBytes` that a growing image would take from another disk. */
     growth: z.object({ bytes, disk: z.string() }).optional(),
+    /** Only `pool resize` gives it more space. */
+    isFixedImage: z.boolean().optional(),
   }),
 );
 

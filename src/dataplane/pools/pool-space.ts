@@ -23,6 +23,8 @@ export interface ReportedPool extends PoolSpace {
   readonly disk?: string | undefined;
   /** The part of `freeBytes` that a growing image would take from another disk. */
   readonly growth?: { readonly bytes: number; readonly disk: string } | undefined;
+  /** Only `pool resize` gives it more space. */
+  readonly isFixedImage?: boolean | undefined;
 }
 
 /** The file system that contains a pool. */

@@ -1,6 +1,7 @@
 /** What `status` says about a path that lacks its volume. */
+import { basename, dirname } from 'node:path';
 import { about, type Finding, wrong } from '../../lib/finding.js';
-import { advice, command } from '../../lib/remedy.js';
+import { advice, type AdvicePart, command } from '../../lib/remedy.js';
 import { plain } from '../../lib/text.js';
 import type { PathMount } from './list.js';
 
@@ -23,9 +24,17 @@ export function renamed({ path, project, renamedFrom }: PathMount): Finding[] {
     'path-renamed',
     `project ${project}`,
     `its directory ${plain(renamedFrom)} is now ${plain(path)}, so its containers would start without their data`,
-    'rename it back. Or start the project in its new directory, and run "docker openebs project protect" there',
+    advice`${renameBack(path, renamedFrom)}. Or start the project in its new directory, and run "docker openebs project protect" there`,
   );
   return [about({ key: path, application: project, isOutage: false }, finding)];
+}
+
+/**
+ * A move to another parent gets no command: a container may have made it, and left a link on the way back.
+ */
+function renameBack(now: string, former: string): AdvicePart {
+  if (dirname(now) === dirname(former)) return advice`rename it back: "${command`mv -T ${now} ${former}`}"`;
+  return basename(now) === basename(former) ? renameBack(dirname(now), dirname(former)) : 'move it back';
 }
 
 export function notRestarted({ path, project, volume }: PathMount, container: string): Finding {

@@ -72,7 +72,7 @@ test('a volume whose directory is deleted is lost, and can be forgotten', async 
   await first.shellOk('rm -r /var/lib/openebs/pools/small/v*');
   await untilShown(hosts, 'thin', 'lost');
   await untilFound(second, /^volume thin: lost.*volume forget/);
-  expect(await openebs(second, 'volume forget thin')).toMatchObject({ code: 0 });
+  await followRemedy([second], 'volume-lost');
 }, 400_000);
 
 test('a volume is unavailable while the plugin of its host is disabled', async () => {

@@ -24,6 +24,15 @@ test('a certificate authority that expires soon is replaced', LONG, async () => 
   await createVolume(host, 'db', { size: '100M' });
 });
 
+test('a full pool of a fixed size is made larger', LONG, async () => {
+  const host = await startHost('fixed');
+  await host.shellOk('docker openebs pool create fast --size 600M');
+  await createVolume(host, 'db', { pool: 'fast', size: '2G' });
+  await runOn(host, 'db', '! cat /dev/zero >/data/all; sync /data/all');
+  await followRemedy([host], 'pool-image-full', { blanks: { SIZE: '1500M' } });
+  await runOn(host, 'db', 'head -c 100M /dev/zero >/data/more; sync /data/more');
+});
+
 test('the last of three hosts goes on alone', LONG, async () => {
   const [last, ...lost] = [await startHost('last'), await startHost('lost1'), await startHost('lost2')];
   const token = await initCluster(last);

@@ -50,7 +50,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await shop.run('docker openebs project inspect size');
     await shop.run(`sed -i s/64M/256M/ compose.yaml; ${UP} -y`);
     expect(await ordersOf(shop)).toBe('tea');
-    expect(Number(await shop.inside('app', "df -m /d/a | awk 'END {print $2}'"))).toBeGreaterThan(200);
+    expect(Number(await shop.inside('app', 'df -m --output=size /d/a | tail -1'))).toBeGreaterThan(200);
     expect(await shop.run('docker openebs volume ls --deleted -q')).toBe('');
 
     await shop.run(`sed -i s/256M/128M/ compose.yaml; ${UP} -y`);
@@ -117,6 +117,13 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
 
     await shop.run(`sed -i 's,./data:,./newpg:,' compose.yaml; ${UP}; echo 18 >newpg/PG_VERSION`);
     await followRemedy([host], 'gap-new-database');
+    await shop.run('mountpoint newpg');
+  });
+
+  it('is printed for a renamed project directory', async () => {
+    const shop = new Application(host, 'lost');
+    await shop.run('mv /srv/lost /srv/found');
+    await followRemedy([host], 'path-renamed');
     await shop.run('mountpoint newpg');
   });
 

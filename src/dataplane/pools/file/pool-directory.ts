@@ -8,6 +8,7 @@ import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../../lib/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
+import { listSources } from './disks/sources.js';
 import { growthDiskOf, growthOf } from './growing-images.js';
 import { backingDirectory } from './layout.js';
 import { claimedBytesOn } from './ledger.js';
@@ -48,9 +49,11 @@ export function readPoolNames(paths: HostPaths): Promise<string[]> {
 /** Returns the space of each pool of this host. Skips pools that cannot be read now. */
 export async function readPools(paths: HostPaths): Promise<Record<string, ReportedPool>> {
   const entries = await readdir(paths.view(paths.pools), { withFileTypes: true });
+  const fixed = (await listSources(paths)).filter(({ isGrowing, kind }) => kind === 'image' && !isGrowing);
   const read = async (name: string): Promise<[string, ReportedPool]> => {
     await paths.awaitMounts(paths.pool(name));
     const { id, rootFreeBytes: _, growthBytes, ...space } = await diskOf(paths, name);
+    if (fixed.some(({ pool }) => pool === name)) return [name, { ...space, disk: id, isFixedImage: true }];
     if (growthBytes === undefined) return [name, { ...space, disk: id }];
     const disk = await onPool(name, () => growthDiskOf(paths.view(paths.pool(name))));
     return [name, { ...space, disk: id, growth: { bytes: growthBytes, disk: disk ?? id } }];
