@@ -35,6 +35,8 @@ const REMEMBERED_REMOVALS = 100;
 export class Recreations {
   readonly #deps: ConnectedDeps;
   readonly #removals = new RecentMap<string, Removal>(REMEMBERED_REMOVALS);
+  /** By name: the options that followed the last removal. What the service has stored can lag behind them. */
+  readonly #latest = new RecentMap<string, Options>(REMEMBERED_REMOVALS);
   #findComposeOptions: FindComposeOptions = () => Promise.resolve(null);
 
   constructor(deps: ConnectedDeps) {
@@ -55,7 +57,8 @@ export class Recreations {
     });
     await remove();
     if (id !== undefined && options !== null)
-      this.#removals.set(name, { id, options, atMs: performance.now() });
+      this.#removals.set(name, { id, options: this.#latest.get(name) ?? options, atMs: performance.now() });
+    this.#latest.delete(name);
   }
 
   /** Returns true if the create only asks for a larger size of a removed volume, which is then back. */
@@ -64,6 +67,7 @@ export class Recreations {
     const removal = this.#removals.get(name);
     this.#removals.delete(name);
     if (removal === undefined || performance.now() - removal.atMs > stretched(AT_ONCE_MS)) return false;
+    this.#latest.set(name, options);
     const { size: formerSize = '', ...former } = removal.options;
     const { size = '', ...others } = options;
     const bytesOf = (text: string) => parseSize(text) ?? deps.defaults.sizeBytes;

@@ -49,6 +49,13 @@ it.each<[string, Options]>([
   expect((await create(options)).replaces).toBe(id);
 });
 
+it('compares with the last create, although the service still reports the first', async () => {
+  const { create, id, remove } = await removed();
+  await create({ ...FIRST, size: '2G' });
+  await remove();
+  expect((await create({ ...FIRST, size: '2G' })).replaces).toBe(id);
+});
+
 it('is a new volume if Compose has not created the first', async () => {
   const { create, id } = await removed(null);
   expect((await create({ ...FIRST, size: '2G' })).replaces).toBe(id);
