@@ -96,7 +96,9 @@ describe.skipIf(whyNoConda !== null)('a project', () => {
 
   it('leaves nothing on its old host that uninstall.sh does not name', async () => {
     await shop.run('mkdir /srv/images; docker openebs pool create own --size 1G --directory /srv/images');
-    await new Application(hosts[1], 'shop').run('docker compose down');
+    await new Application(hosts[1], 'shop').run(
+      'docker openebs project unprotect --yes; docker compose down',
+    );
     await shop.run('docker openebs cluster down --yes');
     const printed = await shop.run(`sh ${repository}/plugin/release/uninstall.sh --purge --ignore-projects`);
     const commands = printed.match(/(?<=: )(rm|chattr) .*/g) ?? [];
