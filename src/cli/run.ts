@@ -85,7 +85,7 @@ async function run(program: CliProcess): Promise<ExitCode> {
   }
   const { command, call } = parsed;
   // An invalid format must fail before the command changes anything.
-  const format = formatterFor(shapeFor(command.json, call.options), call.options.format);
+  const format = formatterFor(shapeFor(command.json, call), call.options.format);
   const runCommand = await command.load();
   // The script for completion is the same on all hosts, and each new shell asks for it.
   const target = command.name === 'completion' ? { context: 'default' } : globals;

@@ -2,11 +2,16 @@
 import { asList, asObject } from '../../lib/json.js';
 import type { Shape } from './shape.js';
 
-/** Returns the shape that applies with these options of a command. */
-export function shapeFor(shape: Shape, options: object): Shape {
+/** Returns the shape that applies to this call of a command. */
+export function shapeFor(
+  shape: Shape,
+  call: { readonly names: readonly string[]; readonly options: object },
+): Shape {
   if (shape.type !== 'choice') return shape;
-  const value = asObject(options)[shape.option];
-  return shapeFor(value === undefined || value === false ? shape.otherwise : shape.given, options);
+  const value = asObject(call.options)[shape.option];
+  const isGiven = value !== undefined && value !== false;
+  const isImplied = shape.isImpliedWithoutNames && call.names.length === 0;
+  return shapeFor(isGiven || isImplied ? shape.given : shape.otherwise, call);
 }
 
 /** Returns a copy of a value that has only the declared fields, in their order. */

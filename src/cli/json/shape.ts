@@ -42,6 +42,7 @@ interface Choice {
   readonly type: 'choice';
   /** A field of `Call.options`. */
   readonly option: string;
+  readonly isImpliedWithoutNames: boolean;
   readonly given: Shape;
   readonly otherwise: Shape;
 }
@@ -119,11 +120,15 @@ export function withRows<Source>(shape: ObjectShape<Source>, rows: keyof Source 
   return { ...shape, rows };
 }
 
-/** For a command whose JSON depends on whether the user gives an option, such as `dryRun`. */
+/**
+ * For a command whose JSON depends on whether the user gives an option, such as `dryRun`.
+ * @param isImpliedWithoutNames the command finds the value of the option by itself if the user names nothing
+ */
 export function byOption<Given, Otherwise>(
   option: string,
   given: Shape<Given>,
   otherwise: Shape<Otherwise>,
+  { isImpliedWithoutNames = false } = {},
 ): Shape<Given | Otherwise> {
-  return { type: 'choice', option, given, otherwise };
+  return { type: 'choice', option, isImpliedWithoutNames, given, otherwise };
 }

@@ -39,6 +39,7 @@ const projectOrHost = text('PROJECT', async (admin) => {
   return lists.flatMap((names) => names ?? []);
 });
 const WITHOUT_PROJECT = 'In the directory of a project or below it, you can leave out PROJECT.';
+const BY_DIRECTORY = { isImpliedWithoutNames: true };
 const optionalName = { type: text('NAME'), isOptional: true };
 
 export async function inCurrentProject<Options, Json>(
@@ -69,7 +70,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     ],
     arguments: [optionalVolume, optionalName],
     options: { project },
-    json: (ofVolume) => byOption('project', projectSnapshotJson, ofVolume),
+    json: (ofVolume) => byOption('project', projectSnapshotJson, ofVolume, BY_DIRECTORY),
     wrap: async (run) => orCurrentProject((await import('./either.js')).createForEither(run)),
   }),
   extend(snapshotCommands, 'snapshot ls', {
@@ -101,7 +102,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
       keepData: flag('Take back only the images and files of a project, not its data'),
       dataOnly: flag('Take back only the data of a project, by default the newest'),
     },
-    json: (ofVolume) => byOption('project', projectRollbackJson, ofVolume),
+    json: (ofVolume) => byOption('project', projectRollbackJson, ofVolume, BY_DIRECTORY),
     wrap: async (run) => orCurrentProject((await import('./either.js')).rollBackEither(run)),
   }),
   extend(snapshotCommands, 'snapshot rm', {

@@ -163,7 +163,7 @@ describe.each(STOPPING)('%s', (line, plan, inScript) => {
     const { call, command } = parse(`${line} --dry-run --yes`);
     const { document, text } = await run(`${line} --dry-run --yes`);
     expect([text, hasActed]).toEqual([expect.stringContaining(plan), false]);
-    expect(select(shapeFor(command.json, call.options), document)).not.toEqual({});
+    expect(select(shapeFor(command.json, call), document)).not.toEqual({});
   });
 
   it('acts without a question with --yes', async () => {
@@ -209,6 +209,15 @@ describe('without a name', () => {
     await expect(run(line)).rejects.toThrow('knows no Compose project in /srv/wiki');
     cwd.mockRestore();
   });
+
+  it.each(lines.filter((line) => parse(line).command.options?.['project']))(
+    '%s prints the same JSON as with --project',
+    (line) => {
+      const { call, command } = parse(line);
+      const named = { ...call, options: { ...call.options, project: 'shop' } };
+      expect(shapeFor(command.json, call)).toBe(shapeFor(command.json, named));
+    },
+  );
 
   it('backup restore --all needs no project', async () => {
     await run('backup restore --all').catch(() => undefined);

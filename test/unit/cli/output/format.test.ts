@@ -70,9 +70,9 @@ it('passes the JSON of another program on', () => {
 it('chooses the shape by the options that the user has given', () => {
   const [plan, project] = [object({ plan: string }), object({ project: string })];
   const shape = byOption('project', byOption('dryRun', plan, project), volume);
-  expect(shapeFor(shape, { project: undefined, dryRun: true })).toBe(volume);
-  expect(shapeFor(shape, { project: 'shop', dryRun: false })).toBe(project);
-  expect(shapeFor(shape, { project: 'shop', dryRun: true })).toBe(plan);
+  expect(shapeFor(shape, { names: [], options: { project: undefined, dryRun: true } })).toBe(volume);
+  expect(shapeFor(shape, { names: [], options: { project: 'shop', dryRun: false } })).toBe(project);
+  expect(shapeFor(shape, { names: [], options: { project: 'shop', dryRun: true } })).toBe(plan);
 });
 
 it.each([
