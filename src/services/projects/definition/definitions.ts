@@ -23,7 +23,7 @@ import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { isWithin } from '../../../lib/paths.js';
 import type { Core } from '../../core.js';
-import type { Definition, SavedVolume } from '../model/definition.js';
+import type { Definition, ProjectObjects, SavedVolume } from '../model/definition.js';
 import {
   type Deployment,
   deploymentShape,
@@ -39,6 +39,7 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { Forwarding } from '../hosts/forwarding.js';
 import type { ProjectStore } from '../store.js';
+import { Creations, definitionAfter, type Overtaken } from './creations.js';
 import { findManager } from './managers.js';
 import type { Parser } from './parser.js';
 import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
@@ -53,6 +54,7 @@ export interface DefinitionDeps extends Core {
 export type BeforeNewContainers = (ctx: Ctx, stored: Definition, next: Definition) => Promise<void>;
 
 export class Definitions {
+  readonly creations: Creations;
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
   readonly #listeners: ((project: string) => void)[] = [];
@@ -62,6 +64,7 @@ export class Definitions {
 
   constructor(deps: DefinitionDeps) {
     this.#deps = deps;
+    this.creations = new Creations(deps);
   }
 
   /**
@@ -88,16 +91,42 @@ export class Definitions {
    */
   capture(ctx: Ctx, project: string): Promise<Definition | null> {
     return this.#locks.run(project, ctx.signal, async () => {
-      const { store } = this.#deps;
-      const stored = await store.findDefinition(project);
-      const definition = await this.#observe(ctx, project, stored);
-      const isNew = ({ id }: SavedContainer) => !stored?.containers.some((one) => one.id === id);
-      if (stored && definition?.containers.some(isNew))
-        await this.#beforeNewContainers?.(ctx, stored, definition);
-      if (definition && JSON.stringify(definition) !== JSON.stringify(stored))
-        await store.saveDefinition(definition);
+      let stored = await this.#deps.store.findDefinition(project);
+      const declared = (stored?.volumes ?? []).map(({ name }) => name);
+      const present = await this.creations.observe(
+        project,
+        () => observeProject(ctx, this.#deps, project, { declared }),
+        async (overtaken, now) => {
+          stored &&= await this.#catchUp(ctx, stored, overtaken, now);
+        },
+      );
+      const definition = await this.#describe(ctx, project, stored, present);
+      if (definition) await this.#replace(ctx, stored, definition);
       return definition;
     });
+  }
+
+  async #catchUp(
+    ctx: Ctx,
+    stored: Definition,
+    overtaken: Overtaken,
+    now: ProjectObjects,
+  ): Promise<Definition> {
+    if (overtaken.containers.length === 0) return stored;
+    const next = definitionAfter(stored, overtaken, now);
+    const images = await this.#imagesOf(ctx, next.containers);
+    const definition = { ...next, deployment: { ...next.deployment, images } };
+    await this.#replace(ctx, stored, definition);
+    return definition;
+  }
+
+  async #replace(ctx: Ctx, stored: Definition | null, definition: Definition): Promise<void> {
+    const isNew = ({ id }: SavedContainer) => !stored?.containers.some((one) => one.id === id);
+    if (stored && definition.containers.some(isNew))
+      await this.#beforeNewContainers?.(ctx, stored, definition);
+    if (JSON.stringify(definition) !== JSON.stringify(stored))
+      await this.#deps.store.saveDefinition(definition);
+    this.creations.noteCaptured(definition);
   }
 
   /** Returns the secrets and configs that the last capture has found in a container. */
@@ -167,10 +196,12 @@ export class Definitions {
     return (protection?.kept ?? []).filter((key) => key.startsWith('/'));
   }
 
-  async #observe(ctx: Ctx, project: string, stored: Definition | null): Promise<Definition | null> {
-    const deps = this.#deps;
-    const declared = (stored?.volumes ?? []).map(({ name }) => name);
-    const present = await observeProject(ctx, deps, project, { declared });
+  async #describe(
+    ctx: Ctx,
+    project: string,
+    stored: Definition | null,
+    present: ProjectObjects,
+  ): Promise<Definition | null> {
     if (present.containers.length === 0 && stored === null) return null;
     // A move brings the mounted files before the containers, and the Compose files after them.
     const known = stored !== null && hasComposeFile(stored.deployment) ? stored.containers : [];
@@ -187,7 +218,13 @@ export class Definitions {
             restarted ? await this.#withMountedFiles(ctx, stored, restarted) : stored,
             present.containers,
           )
-        : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
+        : await this.#readDeployment(
+            ctx,
+            project,
+            stored,
+            [...present.containers, ...absent],
+            await this.creations.filesOf(project, created),
+          );
     // Without its files, nothing shows that a service was removed for good.
     const services =
       hasComposeFile(deployment) && isParsed(deployment) ? deployment.contents?.services : undefined;
@@ -367,12 +404,13 @@ export class Definitions {
     project: string,
     stored: Definition | null,
     containers: readonly SavedContainer[],
+    asRead: readonly SavedFile[] = [],
   ): Promise<Deployment> {
     const observed = await observeContainers(ctx, this.#deps.engine, project);
     const origin = observed.containers.length > 0 || stored === null ? observed : stored.deployment;
     const { source, home } = origin;
     // Compose has just done without a file that is missing now, unless all are gone.
-    const present = await this.#read(ctx, project, { source, home, files: [] }, containers);
+    const present = await this.#read(ctx, project, { source, home, files: [], asRead }, containers);
     const isGone = stored !== null && !hasComposeFile(present);
     const read = isGone
       ? await this.#read(ctx, project, { source, home, files: stored.deployment.files }, containers)
@@ -384,7 +422,7 @@ export class Definitions {
   async #read(
     ctx: Ctx,
     project: string,
-    { source, home, files }: Origin,
+    { source, home, files, asRead }: Origin,
     containers: readonly SavedContainer[],
   ): Promise<ReadFiles> {
     const { engine, node } = this.#deps;
@@ -394,7 +432,7 @@ export class Definitions {
       home === undefined || home === node ? null : await readOnOtherHost(ctx, this.#deps, home, request);
     return atHome?.files.some(({ path }) => source.files.includes(path))
       ? atHome
-      : this.readHere(ctx, { ...request, project }, files);
+      : this.readHere(ctx, { ...request, project, asRead }, files);
   }
 
   async #imagesOf(ctx: Ctx, containers: readonly SavedContainer[]): Promise<Deployment['images']> {
@@ -441,6 +479,8 @@ interface Origin {
   readonly home?: string | undefined;
   /** An earlier reading. */
   readonly files: readonly SavedFile[];
+  /** As in `ReadRequest`. */
+  readonly asRead?: readonly SavedFile[] | undefined;
 }
 
 /** Returns where Compose copies secrets and configs into the containers of a service. */

@@ -31,13 +31,15 @@ export interface ReadRequest {
   readonly more: readonly string[];
   /** Files that root has accepted, although a container may have named them. */
   readonly accepted?: readonly string[] | undefined;
+  /** Files as they were when Compose read them. They take the place of what is on the disk now. */
+  readonly asRead?: readonly SavedFile[] | undefined;
 }
 
 /** The part of a deployment that needs no Compose. */
 export type ReadFiles = Pick<Deployment, 'source' | 'files' | 'contents'>;
 
 /** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
-const MAX_BYTES = 2 * 2 ** 20;
+export const MAX_BYTES = 2 * 2 ** 20;
 /** Leaves the other half for the files that Compose reads. */
 const MAX_MOUNTED_BYTES = MAX_BYTES / 2;
 /** Limits the nesting of Compose files that include each other. */
@@ -341,7 +343,7 @@ class Reading {
   async #readFile(file: string, earlier = this.#earlier): Promise<SavedFile | undefined> {
     if (this.#files.has(file) || this.#lacking.has(file)) return this.#files.get(file);
     if (!(await this.#mayRead(file))) return undefined;
-    const found = await this.#unlessUntrusted(file, this.#disk.readFile(this.#ctx, file, this.#leftBytes));
+    const found = await this.#unlessUntrusted(file, this.#fetch(file));
     if (found === undefined) return undefined;
     if (found === null) {
       this.#lacking.set(file, 'the files of a project may have 2 MiB together');
@@ -351,6 +353,13 @@ class Reading {
     if (former) this.#deleted.push(file);
     this.#add(former ?? found);
     return former ?? found;
+  }
+
+  /** Returns null if the file is too large. */
+  async #fetch(file: string): Promise<SavedFile | null> {
+    const known = this.#request.asRead?.find((one) => one.path === file);
+    if (known === undefined) return this.#disk.readFile(this.#ctx, file, this.#leftBytes);
+    return bytesOf(known) > this.#leftBytes ? null : known;
   }
 
   async #readMounted(mounted: string): Promise<void> {
@@ -379,8 +388,12 @@ class Reading {
 
   #add(file: SavedFile): void {
     this.#files.set(file.path, file);
-    this.#leftBytes -= Buffer.byteLength(file.copy?.base64 ?? '', 'base64');
+    this.#leftBytes -= bytesOf(file);
   }
+}
+
+function bytesOf({ copy }: SavedFile): number {
+  return Buffer.byteLength(copy?.base64 ?? '', 'base64');
 }
 
 interface Surroundings {

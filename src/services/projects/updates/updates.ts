@@ -176,6 +176,7 @@ export class Updates {
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
+    if (action === 'start') this.#deps.definitions.creations.noteStart(this.#life, name, actorId);
     if (action === 'start') this.#readings.add(name);
     this.#queue.add(name);
   }
@@ -208,12 +209,14 @@ export class Updates {
     if (serviceOf({ Labels }) !== '' && !isRun && !(HASH_LABEL in Labels)) return;
     if (engine.hasCreated({ id: actorId, name: Labels['name'] ?? '' })) watched.own.add(actorId);
     if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
-    this.#joinableSnapshot(watched).join(actorId);
+    const early = this.#joinableSnapshot(watched);
+    early.join(actorId);
     if (isRun) {
       const inspected = engine.inspect(this.#life, 'containers', actorId).catch(() => null);
       watched.oneOffs.push({ event, inspected });
     } else {
       watched.unstarted.add(actorId);
+      this.#deps.definitions.creations.noteCreation(this.#life, definition, early, actorId);
       const label = Labels[IMAGE_LABEL];
       for (const former of settledContainers(definition))
         if (former.service === serviceOf({ Labels }) && label !== undefined && !hasImage(former, label))

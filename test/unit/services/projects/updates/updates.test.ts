@@ -1,5 +1,6 @@
 /** Which new containers get a snapshot, and what it has. The engine and the volumes are in memory. */
-import { describe, expect, it } from 'vitest';
+import { setImmediate } from 'node:timers/promises';
+import { describe, expect, it, vi } from 'vitest';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
 import type { Manifest } from '../../../../../src/services/projects/model/manifest.js';
 import {
@@ -94,6 +95,46 @@ describe.for([
     expect([await shop.updates(), [...shop.snapshots.values()]]).toEqual([[], []]);
     await untilTrue(() => shop.urgent.size === 0);
   });
+});
+
+it('updates that follow each other faster than the plugin can judge have their own containers and files', async () => {
+  const shop = await UpdatedShop.open();
+  const busy = Promise.withResolvers<undefined>();
+  const list = shop.engine.labeledContainers.bind(shop.engine);
+  vi.spyOn(shop.engine, 'labeledContainers').mockImplementation((...args) =>
+    busy.promise.then(() => list(...args)),
+  );
+  shop.awaitsJudge = false;
+  const files = [shop.disk.files.get(COMPOSE_FILE)];
+  for (const [version, ofDb] of [
+    ['1', {}],
+    ['2', edited('2')],
+    ['3', edited('2')],
+  ] as const) {
+    shop.edit({ db: { ...db, ...ofDb }, web: { ...web, ...edited(version) } });
+    files.push(shop.disk.files.get(COMPOSE_FILE));
+    await shop.composeUp();
+    await setImmediate();
+    shop.contents.set('files', version);
+  }
+  shop.edit({ web: { ...web, ...edited('not applied') } });
+  busy.resolve(undefined);
+  await shop.judged();
+
+  const manifests = await shop.updates();
+  expect(await servicesOf(shop)).toEqual([['web'], ['db', 'web'], ['web']]);
+  expect(manifests.map(({ update }) => update?.isLate)).toEqual([false, false, false]);
+  expect(manifests.map((one) => shop.dataOf(one)[1])).toEqual(['first', '1', '2']);
+  const states = [...manifests, (await shop.tracking.store.findDefinition('shop')) as Manifest];
+  expect(states.map(fileOf)).toEqual(files);
+  const valuesOf = ({ containers }: Manifest) =>
+    containers.map(({ service, spec }) => `${service} ${String(spec['Env'])}`).toSorted();
+  expect(states.map(valuesOf)).toEqual([
+    ['db ', 'web '],
+    ['db ', 'web VALUE=1'],
+    ['db VALUE=2', 'web VALUE=2'],
+    ['db VALUE=2', 'web VALUE=3'],
+  ]);
 });
 
 describe('an update', () => {
