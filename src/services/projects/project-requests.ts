@@ -189,7 +189,12 @@ export interface RollbackPlan {
 }
 
 export interface SnapshotSummary extends Pick<Manifest, 'name' | 'kind' | 'createdAt'> {
-  readonly update?: Pick<Update, 'services' | 'isLate' | 'failure'> | undefined;
+  readonly update?: UpdateSummary | undefined;
+}
+
+export interface UpdateSummary extends Pick<Update, 'services' | 'isLate' | 'failure'> {
+  /** How many updates share the snapshot. Missing if it is one. */
+  readonly count?: number | undefined;
 }
 
 /** The image of a service before and after a rollback. Null: it has no container. */

@@ -28,6 +28,8 @@ import type { UrgentRequest, UrgentSnapshot } from './snapshot-service.js';
 /** Of MOUNT_TIMEOUT. A mount needs the rest for its own work. */
 const WAIT_SHARE = 0.8;
 const RENEW_MS = 500;
+/** On a busy host, many captures can wait for their commit. */
+const RENEW_CAPTURED_MS = 2000;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 5 * 60_000;
 const RESERVED_POLL_MS = 200;
@@ -187,7 +189,7 @@ export class UrgentAttempt implements UrgentSnapshot {
       if (part.doneBytes > doneBytes) this.#noteProgress();
     };
     for (;;) {
-      await sleep(RENEW_MS, signal);
+      await sleep(this.#urgency.signal.aborted ? RENEW_CAPTURED_MS : RENEW_MS, signal);
       if (signal.aborted) return;
       await Promise.all(this.#parts.map(renew)).catch((reason: unknown) => {
         this.#over.abort(reason);

@@ -44,6 +44,7 @@ const snapshotSummary = named<SnapshotSummary>('snapshot summary', {
     object<NonNullable<SnapshotSummary['update']>>({
       services: strings,
       isLate: boolean,
+      count: maybe(number),
       failure: maybe(message),
     }),
   ),

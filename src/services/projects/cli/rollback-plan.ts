@@ -17,6 +17,7 @@ export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): 
   const stopping = services.filter(({ stops }) => stops).map(({ service }) => service);
   const stopped =
     stopping.length > 0 ? `${few(stopping)}: it did not run then, as after a failed update` : '';
+  const total = updates.reduce((sum, { update }) => sum + (update?.count ?? 1), 0);
   return facts([
     ['project', project],
     ['back to', describeTime(snapshot.createdAt)],
@@ -24,7 +25,7 @@ export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): 
     ['warning', keepData || plan.dataOnly ? '' : warning],
     ['skipped', skipped ? describeSkipped(plan, skipped) : ''],
     ...listed('undoes', [
-      ...(updates.length > 1 ? [`${String(updates.length)} updates:`] : []),
+      ...(total > 1 ? [`${String(total)} updates:`] : []),
       ...updates.map(describeUpdate),
     ]),
     ...listed('services', services.map(describeService)),

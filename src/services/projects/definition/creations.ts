@@ -13,13 +13,13 @@ import type { Definition, ProjectObjects } from '../model/definition.js';
 import { settledContainers } from '../updates/former-containers.js';
 import { MAX_BYTES } from './reader.js';
 
-/** The containers that Docker has created together. */
+/** The containers that Docker has created before it started any of them. */
 interface Batch {
-  readonly key: object;
   /** By ID: the container at its start. Null until then, and if the engine did not answer. */
   readonly containers: Map<string, Promise<SavedContainer | null> | null>;
   files: Promise<SavedFile[]>;
   isReading: boolean;
+  hasStarted: boolean;
 }
 
 /** An `up` that another one has followed before the definition had its containers. */
@@ -37,15 +37,9 @@ export class Creations {
     this.#deps = deps;
   }
 
-  /**
-   * @param known says which files to read
-   * @param key is the same for the containers that belong together
-   */
-  noteCreation(ctx: Ctx, known: Definition, key: object, id: string): void {
-    const batches = this.#batchesOf(known.project);
-    const found = batches.find((one) => one.key === key);
-    const batch = found ?? { key, containers: new Map(), files: Promise.resolve([]), isReading: false };
-    if (!found) this.#batches.set(known.project, [...batches, batch]);
+  /** @param known says which files to read */
+  noteCreation(ctx: Ctx, known: Definition, id: string): void {
+    const batch = this.#openBatch(known.project);
     batch.containers.set(id, null);
     if (batch.isReading) return;
     batch.isReading = true;
@@ -57,7 +51,9 @@ export class Creations {
   /** Only now does a container have its name and all its networks. */
   noteStart(ctx: Ctx, project: string, id: string): void {
     const batch = this.#batchesOf(project).find(({ containers }) => containers.get(id) === null);
-    batch?.containers.set(
+    if (batch === undefined) return;
+    batch.hasStarted = true;
+    batch.containers.set(
       id,
       this.#inspect(ctx, id).catch(() => null),
     );
@@ -97,6 +93,15 @@ export class Creations {
     for (const batch of this.#batchesOf(project))
       for (const { id } of containers) batch.containers.delete(id);
     this.#keepOnly(project, (batch) => batch.containers.size > 0);
+  }
+
+  #openBatch(project: string): Batch {
+    const batches = this.#batchesOf(project);
+    const last = batches.at(-1);
+    if (last?.hasStarted === false) return last;
+    const batch = { containers: new Map(), files: Promise.resolve([]), isReading: false, hasStarted: false };
+    this.#batches.set(project, [...batches, batch]);
+    return batch;
   }
 
   #batchesOf(project: string): readonly Batch[] {

@@ -19,6 +19,7 @@ import type {
 } from '../project-requests.js';
 import { describeRefusals, findUnrestorable } from './directories.js';
 import { findReturningLocals } from './volume-names.js';
+import { countUpdates } from '../updates/rule.js';
 
 /** What a rollback does to the data. */
 export type DataChanges = Pick<RollbackPlan, 'volumes' | 'directories' | 'unchanged' | 'refusals'>;
@@ -117,10 +118,8 @@ export function undoneUpdates(manifests: readonly Manifest[], target: Manifest):
 }
 
 export function summaryOf({ name, kind, createdAt, update }: Manifest): SnapshotSummary {
-  return {
-    name,
-    kind,
-    createdAt,
-    update: update && { services: update.services, isLate: update.isLate, failure: update.failure },
-  };
+  if (update === undefined) return { name, kind, createdAt, update };
+  const { failure, isLate, services } = update;
+  const count = countUpdates(update);
+  return { name, kind, createdAt, update: { services, isLate, failure, ...(count > 1 && { count }) } };
 }

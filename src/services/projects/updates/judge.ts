@@ -53,6 +53,8 @@ export class UpdateJudge {
   readonly #projectLocks: ProjectLocks;
   /** By project: one change of its updates' manifests at a time. */
   readonly #locks = new KeyedMutex();
+  /** By project: one commit of its captures at a time. */
+  readonly #commits = new KeyedMutex();
   /** By repository: when an image of it was last pulled or tagged, in ms since 1970. */
   readonly #pulls = new RecentMap<string, number>(REMEMBERED_PULLS);
   /** By `project@snapshot`: the captures of the pending manifests. */
@@ -83,7 +85,11 @@ export class UpdateJudge {
   }
 
   /** Completes the pending manifests of a project. Returns false if it has none. */
-  async complete(ctx: Ctx, project: string): Promise<boolean> {
+  complete(ctx: Ctx, project: string): Promise<boolean> {
+    return this.#commits.run(project, ctx.signal, () => this.#complete(ctx, project));
+  }
+
+  async #complete(ctx: Ctx, project: string): Promise<boolean> {
     const deps = this.#deps;
     // With the lock, because a manifest gets its captures only after it was saved.
     const all = await this.#locks.run(project, ctx.signal, () => this.#listPending(project));

@@ -103,6 +103,18 @@ export function joinLastUpdate(circumstances: Circumstances): Manifest | null {
   return { ...last, update: withChanges({ ...last.update, isLate }, circumstances) };
 }
 
+/**
+ * An update that begins while the writers are still held for the last one shares its snapshot: the data is
+ * the same, and the containers in between have written nothing to it.
+ */
+export function countUpdates({ containers }: Update): number {
+  const lasting = containers.filter(({ isOneOff }) => !isOneOff);
+  const services = [...Map.groupBy(lasting, ({ service }) => service).values()];
+  const versionsOf = (ofService: readonly NewContainer[]) =>
+    new Set(ofService.map(({ configuration, image }) => `${image} ${configuration}`)).size;
+  return Math.max(1, ...services.map(versionsOf));
+}
+
 /** Returns the update that begins with the changes. */
 export function beginUpdate(circumstances: Circumstances): Update {
   const { files, snapshot } = circumstances;

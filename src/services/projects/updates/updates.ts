@@ -83,6 +83,8 @@ export class Updates {
   readonly #queue: WorkQueue;
   /** The next update removes the containers of this one, so reading them waits for no other work. */
   readonly #readings: WorkQueue;
+  /** Captures take space until their commit, so that does not wait for the reading of later updates. */
+  readonly #completions: WorkQueue;
   readonly #retention: WorkQueue;
   readonly #watched = new Map<string, Watched>();
 
@@ -98,6 +100,10 @@ export class Updates {
     this.#readings = new WorkQueue(life, {
       what: 'read the containers of an update',
       run: (project) => deps.definitions.capture(life, project).then(() => null),
+    });
+    this.#completions = new WorkQueue(life, {
+      what: 'complete the snapshot of an update',
+      run: (project) => this.#complete(life, project).then(() => null),
     });
     this.#retention = new WorkQueue(life, {
       what: 'remove the older snapshots of updates',
@@ -209,14 +215,13 @@ export class Updates {
     if (serviceOf({ Labels }) !== '' && !isRun && !(HASH_LABEL in Labels)) return;
     if (engine.hasCreated({ id: actorId, name: Labels['name'] ?? '' })) watched.own.add(actorId);
     if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
-    const early = this.#joinableSnapshot(watched);
-    early.join(actorId);
+    this.#joinableSnapshot(watched).join(actorId);
     if (isRun) {
       const inspected = engine.inspect(this.#life, 'containers', actorId).catch(() => null);
       watched.oneOffs.push({ event, inspected });
     } else {
       watched.unstarted.add(actorId);
-      this.#deps.definitions.creations.noteCreation(this.#life, definition, early, actorId);
+      this.#deps.definitions.creations.noteCreation(this.#life, definition, actorId);
       const label = Labels[IMAGE_LABEL];
       for (const former of settledContainers(definition))
         if (former.service === serviceOf({ Labels }) && label !== undefined && !hasImage(former, label))
@@ -276,7 +281,7 @@ export class Updates {
       await Promise.all(earlySnapshots.map(({ released }) => released));
       if (watched) await this.#judgeOneOffs(ctx, watched);
       await this.#deps.tracker.inspect(ctx, name);
-      if (await this.#judge.complete(ctx, name)) this.#retention.add(name);
+      await this.#complete(ctx, name);
     } finally {
       // Also after a failure, because captures take space.
       const unneeded = closed.filter((early) => !this.#judge.needs(early));
@@ -287,6 +292,10 @@ export class Updates {
     if (open) return Math.ceil(open.joinableMs);
     void this.#images.settle(name);
     return null;
+  }
+
+  async #complete(ctx: Ctx, name: string): Promise<void> {
+    if (await this.#judge.complete(ctx, name)) this.#retention.add(name);
   }
 
   /**
@@ -352,7 +361,9 @@ export class Updates {
       deployment: next.deployment,
       earlySnapshots: watched?.earlySnapshots ?? [],
     });
-    if (isUpdate) this.#queue.add(stored.project);
+    if (!isUpdate) return;
+    this.#completions.add(stored.project);
+    this.#queue.add(stored.project);
   }
 }
 

@@ -7,6 +7,7 @@ import type { NewContainer } from '../../../../../src/services/projects/model/up
 import {
   beginUpdate,
   type Circumstances,
+  countUpdates,
   describeContainer,
   digestOfFiles,
   isChanged,
@@ -105,6 +106,13 @@ describe('a further container', () => {
     ['a step back of the clock', { nowMs: BEGIN_MS - 1 }],
   ])('begins a new update after %s', (_what, more) => {
     expect(joinLastUpdate(circumstances(next, { manifests: [first], ...more }))).toBeNull();
+  });
+
+  it('counts as a second update if it replaces one of the first, and shares its snapshot', () => {
+    const snapshot = { name: 'first', isLate: false };
+    const countWith = (described: NewContainer) =>
+      countUpdates(joinLastUpdate(circumstances(described, { manifests: [first], snapshot }))!.update!);
+    expect([next, up('app', 'app2'), up('app', 'app3')].map(countWith)).toEqual([1, 1, 2]);
   });
 
   it('makes the update late if it may have written before their common snapshot', () => {
