@@ -118,6 +118,23 @@ async function describeShop(host: LabHost): Promise<unknown> {
   return JSON.parse(text, withoutEmpty);
 }
 
+/** Returns a line for each value in an object, with its path. */
+function linesOf(value: unknown, path = ''): string[] {
+  if (typeof value !== 'object' || value === null) return [`${path}: ${JSON.stringify(value)}`];
+  return Object.entries(value).flatMap(([key, inner]) => linesOf(inner, `${path}.${key}`));
+}
+
+/** Prints the differences at once, because Vitest shows them only after the last test. */
+async function expectOriginalOn(host: LabHost): Promise<void> {
+  const [before, now] = [linesOf(original), linesOf(await describeShop(host))];
+  const differences = [
+    ...before.filter((line) => !now.includes(line)).map((line) => `- ${line}`),
+    ...now.filter((line) => !before.includes(line)).map((line) => `+ ${line}`),
+  ];
+  for (const line of differences) say(line);
+  expect(differences).toEqual([]);
+}
+
 /** Checks that a command fails for this reason, and leaves the containers alone. */
 async function expectRefusal(command: string, reason: string): Promise<void> {
   const starts = () =>
@@ -198,7 +215,7 @@ withCompose('after a prune while an operation has stopped it', async () => {
   disarm(one);
   await operation;
   expect(left).toBe('');
-  expect(await describeShop(one)).toEqual(original);
+  await expectOriginalOn(one);
 });
 
 withCompose('a rollback and a move find a missing device before they stop anything', async () => {
@@ -219,12 +236,12 @@ withCompose('after a rollback, which first finds that others have its port and i
   await run(one, 'docker rm -f taker');
   await expectRefusal(ROLLBACK, 'network backbone for its network taker');
   await run(one, `docker network rm taker; ${ROLLBACK}`);
-  expect(await describeShop(one)).toEqual(original);
+  await expectOriginalOn(one);
 });
 
 withCompose('after a move', async () => {
   await run(one, 'docker openebs project move shop two');
-  expect(await describeShop(two)).toEqual(original);
+  await expectOriginalOn(two);
 });
 
 withCompose('after a failover', async () => {
@@ -243,5 +260,5 @@ withCompose('after a failover', async () => {
     timeoutMs: LONG_WAIT_MS,
     everyMs: 1000,
   });
-  expect(await describeShop(one)).toEqual(original);
+  await expectOriginalOn(one);
 });
