@@ -15,9 +15,10 @@ import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { projectOf } from '../../../docker/container-spec.js';
+import { containerStateOf } from '../../../docker/container-state.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { isOwnDriver } from '../../../docker/containers.js';
-import type { SavedContainer } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
@@ -283,7 +284,8 @@ export class Definitions {
     const hasStarted = container.wasRunning && earlier?.wasRunning !== true;
     const isAwaited = (path: string) =>
       !known.some((one) => one.path === path) && (path !== API_SOCKET_LOGINS || hasStarted);
-    if (!paths.some(isAwaited)) return { ...container, copiedFiles: known };
+    if (!paths.some(isAwaited) || (earlier && (await this.#hasNeverRun(ctx, container))))
+      return { ...container, copiedFiles: known };
     const copiedFiles = await readCopiedFiles(ctx, this.#deps.engine, container, paths).catch(
       (err: unknown) => {
         // A snapshot or a backup reads them again, and reports the cause.
@@ -292,6 +294,11 @@ export class Definitions {
       },
     );
     return { ...container, copiedFiles };
+  }
+
+  async #hasNeverRun(ctx: Ctx, { id, wasRunning }: SavedContainer): Promise<boolean> {
+    const inspected = wasRunning ? null : await this.#deps.engine.inspect(ctx, 'containers', id);
+    return inspected !== null && !containerStateOf(inspected).hasRun;
   }
 
   /**
@@ -436,7 +443,8 @@ export class Definitions {
   }
 
   async #imagesOf(ctx: Ctx, containers: readonly SavedContainer[]): Promise<Deployment['images']> {
-    const used = new Map(containers.map(({ image }) => [`${image.reference} ${image.id}`, image]));
+    const images = containers.flatMap(imagesUsedBy);
+    const used = new Map(images.map((image) => [`${image.reference} ${image.id}`, image]));
     return Promise.all(
       Array.from(used.values(), async (image) => {
         const inspected = await this.#deps.engine.inspect(ctx, 'images', image.id);

@@ -2,6 +2,7 @@
 import { expect, it, vi } from 'vitest';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
+import { notesOnDefinition } from '../../../../../src/services/projects/inspection.js';
 import { packComposeFiles } from '../../../../../src/services/projects/sending/compose-files.js';
 import { asEngine } from '../../../../fakes/memory-engine.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
@@ -71,6 +72,33 @@ it('reads no secret of a stopped container again, because that would mount its v
   const { copied } = await packComposeFiles(ctx, deps, 'wiki', containers);
   expect(copied.get(app!.id)).toMatchObject([{ path: '/run/secrets/key' }]);
   expect(read).not.toHaveBeenCalled();
+});
+
+it('looks for the secrets of a container that has never run only once, and again after it has run', async () => {
+  const host = await startWiki();
+  host.disk.files.set(
+    COMPOSE_FILE,
+    'services: { app: { secrets: [key] } }\nsecrets: { key: { environment: KEY } }',
+  );
+  const app = host.engine.containers.get('app')!;
+  Object.assign(app, { isRunning: false, startedAt: '0001-01-01T00:00:00Z' });
+  const read = vi.spyOn(host.engine, 'readFile').mockResolvedValue(null);
+  const capture = async () => (await host.tracking.definitions.capture(ctx, 'wiki'))!.containers;
+  await capture();
+  await capture();
+  expect(read).toHaveBeenCalledOnce();
+  app.startedAt = new Date().toISOString();
+  read.mockResolvedValue(Buffer.from('k'));
+  expect(await capture()).toMatchObject([{ copiedFiles: [{ path: '/run/secrets/key' }] }]);
+});
+
+it('names a mounted image that no registry has, because a restore needs it', async () => {
+  const host = await startWiki();
+  const Mounts = [{ Type: 'image', Name: 'assets:1', Destination: '/assets', ImageID: 'sha256:2' }];
+  host.engine.troubles.set('app', { Mounts });
+  expect(notesOnDefinition((await inspect(host)).definition)).toContainEqual(
+    expect.stringMatching(/no registry is known for the image assets:1/),
+  );
 });
 
 const TOO_LARGE = `A=${'x'.repeat(1000)}\nB=${'$A'.repeat(1000)}`;
