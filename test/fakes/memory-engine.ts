@@ -380,8 +380,9 @@ export class MemoryEngine extends DockerClient {
   }
 
   protected mountsOf({ spec }: FakeContainer): JsonObject[] {
-    return mountsOf(spec).map(({ isReadOnly, source, target: Destination }) => {
+    return mountsOf(spec).map(({ isReadOnly, source, target: Destination, type }) => {
       const RW = !isReadOnly;
+      if (type === 'image') return { Type: type, Name: source, Destination, RW };
       if (source.startsWith('/')) return { Type: 'bind', Source: source, Destination, RW };
       const Driver = this.volumes.get(source)?.['Driver'] ?? 'openebs';
       return { Type: 'volume', Name: source, Driver, Destination, RW };

@@ -82,7 +82,7 @@ export function confinedSpec(confinement: Confinement, container: SavedContainer
     HostConfig: {
       ...restrictionsOf(spec.HostConfig ?? {}),
       Binds: bindsOf(confinement, spec),
-      Mounts: [...emptyMountsOf(confinement, spec), ...tmpfsMountsOf(spec)],
+      Mounts: [...emptyMountsOf(confinement, spec), ...tmpfsMountsOf(spec), ...imageMountsOf(container)],
       NetworkMode,
       // Engines before version 26 forward the queries of an internal network to the host's servers.
       ...(isConnected && { Dns: ['127.0.0.1'] }),
@@ -124,8 +124,8 @@ function copyOf({ copies }: Confinement, source: string): Copy | undefined {
 
 /** With the option `z`, the engine labels a copy for SELinux. Only `Binds` can have it. */
 function bindsOf(confinement: Confinement, spec: ContainerSpec): string[] {
-  return mountsOf(spec).flatMap(({ isReadOnly, source, target }) => {
-    const copy = copyOf(confinement, source);
+  return mountsOf(spec).flatMap(({ isReadOnly, source, target, type }) => {
+    const copy = type === 'image' ? undefined : copyOf(confinement, source);
     return copy ? `${path.join(confinement.top, copy.name)}:${target}:${isReadOnly ? 'ro' : 'rw'},z` : [];
   });
 }
@@ -137,12 +137,22 @@ function emptyMountsOf(confinement: Confinement, spec: ContainerSpec): JsonObjec
   const hasMountBelow = (target: string) =>
     mounts.some((other) => other.target !== target && isWithin(other.target, target));
   return mounts
+    .filter(({ type }) => type !== 'image')
     .filter(({ source, type }) => !copyOf(confinement, source) && !(type === 'bind' && hasNoData(source)))
     .map(({ isReadOnly, target }) => ({
       Type: 'tmpfs',
       Target: target,
       ReadOnly: isReadOnly && !hasMountBelow(target),
     }));
+}
+
+function imageMountsOf({ mountedImages = [], spec }: SavedContainer): JsonObject[] {
+  return (spec.HostConfig?.Mounts ?? []).flatMap(({ ImageOptions, Source, Target, Type }) => {
+    const image = mountedImages.find(({ reference }) => reference === Source);
+    if (Type !== 'image' || image === undefined) return [];
+    const options = only(asObject(ImageOptions), ['Subpath']);
+    return { Type, Source: image.id, Target, ReadOnly: true, ImageOptions: options };
+  });
 }
 
 function tmpfsMountsOf({ HostConfig }: ContainerSpec): JsonObject[] {

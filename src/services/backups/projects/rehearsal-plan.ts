@@ -8,7 +8,7 @@
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
 import { mountsOf } from '../../../docker/container-spec.js';
-import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-container.js';
+import { inDependencyOrder, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
@@ -170,7 +170,7 @@ interface ContainerFacts {
 
 async function chooseContainers(
   ctx: Ctx,
-  { engine }: BackupDeps,
+  deps: BackupDeps,
   unordered: readonly SavedContainer[],
   { isOwn, links, mountPaths }: ContainerFacts,
 ): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
@@ -181,9 +181,7 @@ async function chooseContainers(
   const blockers = new Map<string, string>();
   const skip = ({ service }: SavedContainer, why: string) => blockers.set(plain(service), plain(why));
   for (const container of wanted) {
-    const { digest, id, reference } = container.image;
-    const image =
-      (await engine.inspect(ctx, 'images', id)) ?? (await engine.inspect(ctx, 'images', digest ?? reference));
+    const local = await withLocalImages(ctx, deps, container);
     const blocker = blockerOf(container.spec);
     const link = mountsOf(container.spec).find(({ source }) => links.includes(source));
     // The backup or a container could replace a part of a copy with a link, which the engine would follow.
@@ -197,10 +195,33 @@ async function chooseContainers(
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
     else if (networkOwnerOf(container, containers) === undefined)
       skip(container, 'it uses the network of a container that does not start');
-    else if (image === null) skip(container, `this host lacks its image: docker pull ${digest ?? reference}`);
-    else containers.push({ ...container, image: { reference, id: image.Id } });
+    else if ('lacking' in local) skip(container, `this host lacks its image: docker pull ${local.lacking}`);
+    else containers.push(local);
   }
   return { containers, blockers: [...blockers] };
+}
+
+/** Returns the container with the IDs that its images have on this host, or the name of one that it lacks. */
+async function withLocalImages(
+  ctx: Ctx,
+  { engine }: BackupDeps,
+  container: SavedContainer,
+): Promise<SavedContainer | { readonly lacking: string }> {
+  const nameOf = ({ digest, reference }: SavedImage) => digest ?? reference;
+  const find = async (saved: SavedImage) => {
+    const found =
+      (await engine.inspect(ctx, 'images', saved.id)) ?? (await engine.inspect(ctx, 'images', nameOf(saved)));
+    return found && { reference: saved.reference, id: found.Id };
+  };
+  const image = await find(container.image);
+  if (image === null) return { lacking: nameOf(container.image) };
+  const mountedImages: SavedImage[] = [];
+  for (const saved of container.mountedImages ?? []) {
+    const mounted = await find(saved);
+    if (mounted === null) return { lacking: nameOf(saved) };
+    mountedImages.push(mounted);
+  }
+  return { ...container, image, mountedImages };
 }
 
 /** One container of a `RehearsalPreview`. */

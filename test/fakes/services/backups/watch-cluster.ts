@@ -3,6 +3,7 @@ import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
 import type { Job, JobFile } from '../../../../src/dataplane/jobs/jobs.js';
+import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
 import type { BackupDeps } from '../../../../src/services/backups/deps.js';
@@ -269,7 +270,10 @@ export class WatchCluster extends UndoCluster {
     return Object.entries(specs).map(([name, spec]) => {
       const image = { reference: 'shop:1', id: spec.Image ?? 'sha256:5' };
       this.engines.one.images.set(image.id, {});
-      return { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
+      const mountedImages = mountsOf(spec)
+        .filter(({ type }) => type === 'image')
+        .map(({ source }) => ({ reference: source, id: `sha256:${source}` }));
+      return { id: name, name, service: name, image, mountedImages, wasRunning: true, spec, copiedFiles: [] };
     });
   }
 

@@ -123,6 +123,24 @@ describe('a project of this host', () => {
     expect(remarks).toContainEqual(expect.stringMatching(/^not started: dump, .*\/srv\/shop\/rows\/dumps/));
   });
 
+  it('mounts the images that a service mounts, and skips one whose mounted image is missing', async () => {
+    const { cluster, started } = await start();
+    const mount = { Type: 'image', Target: '/assets', ImageOptions: { Subpath: 'www' } };
+    const specs = {
+      // A volume has the same name.
+      web: { HostConfig: { Mounts: [{ ...mount, Source: 'db' }] } },
+      docs: { HostConfig: { Mounts: [{ ...mount, Source: 'pages' }] } },
+    };
+    cluster.engines.one.images.set('sha256:db', {});
+    cluster.defineProject(specs);
+    await cluster.backUpProject(specs);
+    const { remarks } = await rehearse(cluster);
+    expect(started.map(({ HostConfig }) => HostConfig)).toMatchObject([
+      { Binds: [], Mounts: [{ ...mount, Source: 'sha256:db', ReadOnly: true }] },
+    ]);
+    expect(remarks).toContainEqual(expect.stringMatching(/^not started: docs, .*docker pull pages/));
+  });
+
   it('restores each of its places, and fails if the backup lacks one', async () => {
     const { cluster, started } = await start();
     const [media, mail] = [placeOf('directory', '/srv/media'), placeOf('directory', '/srv/mail')];
