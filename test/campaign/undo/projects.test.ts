@@ -321,6 +321,7 @@ it('sets a new volume aside, and each way back that it prints returns to the new
 
 it('finishes a rollback without its command, and reports a snapshot that cannot be used', async () => {
   await openSmallShop('reported');
+  const operations = () => shop.run('docker openebs operation ls');
   await shop.run('docker openebs snapshot create -p shop good --yes');
   shop.write('.env', 'WORD=new\n');
   await shop.run('docker-compose up -d');
@@ -328,9 +329,12 @@ it('finishes a rollback without its command, and reports a snapshot that cannot 
   const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop', '--yes']);
   await waitFor('the rollback has begun', () => command.output().includes('is interrupted'));
   await command.stop();
+  // The list also has the rollbacks of earlier tests.
+  const [id] = /^\w+(?= +project rollback .* running)/m.exec(await operations()) ?? [];
+  expect(id).toBeDefined();
   disarm(host);
   await waitFor('the rollback has ended', async () => {
-    expect(await shop.run('docker openebs operation ls')).toMatch(/project rollback .* succeeded/);
+    expect(await operations()).toMatch(new RegExp(`^${String(id)} .* succeeded`, 'm'));
     return true;
   });
   expect(shop.read('.env')).toBe('WORD=old\n');
