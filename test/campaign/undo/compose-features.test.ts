@@ -72,4 +72,31 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     expect(await shop.inside('app', 'echo $V')).toBe('1');
     expect(await inspect()).toBe(before);
   });
+
+  it('mounts the former image although its tag stays with another project, and so does a rehearsal', async ({
+    skip,
+  }) => {
+    const version = await host.ok('version', '--format', '{{.Server.APIVersion}}');
+    if (isOlder(version, '1.48')) skip(`a mounted image needs version 1.48 of the API, not ${version}`);
+    const shop = new Application(host, 'mounting');
+    const pull = (word: string) =>
+      shop.run(
+        `docker run --name next lab sh -c 'echo ${word} >/word'; docker commit next assets; docker rm next`,
+      );
+    const app = idleService({
+      environment: { V: '${V}' },
+      volumes: ['data:/data', { type: 'image', source: 'assets', target: '/usr/share/nginx/html' }],
+      healthcheck: { test: 'grep $$V /usr/share/nginx/html/word', interval: '1s' },
+    });
+    await shop.write({ 'compose.yaml': { services: { app }, volumes }, '.env': 'V=old' });
+    await pull('old');
+    await shop.run(`${UP}; docker openebs project protect --yes -o backup=none`);
+    await pull('new');
+    await shop.run(`echo V=new >.env; ${UP}; docker run -d --name other assets`);
+    expect(await shop.run(`${ROLLBACK} mounting`)).toContain('the tag assets stays');
+    expect(await shop.inside('app', 'cat /usr/share/nginx/html/word')).toBe('old');
+    await shop.run(`mkdir /var/lib/backups; docker openebs backup repo add nas /var/lib/backups
+      docker openebs backup create --project mounting`);
+    expect(await shop.run('docker openebs backup verify --project mounting')).toContain('healthy: app');
+  });
 });
