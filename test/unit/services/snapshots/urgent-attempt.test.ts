@@ -334,4 +334,29 @@ describe('an urgent snapshot comes before', () => {
     await urgent.commit();
     expect(await cluster.snapshotsOf('db')).toEqual(['manual', 'update']);
   });
+
+  it('the snapshot of a backup of another volume', async () => {
+    const point = holdAt('after urgent freeze');
+    const urgent = await take(['db']);
+    await point.reached;
+    const begin = vi.spyOn(depsOf().pauses, 'begin');
+    const renew = vi.spyOn(depsOf().pauses, 'renew');
+    const request = {
+      operation: 'backup',
+      volumes: [{ name: 'files', id: idOf('files') }],
+      isRoutine: false,
+      maxHoldMs: undefined,
+      consent: '',
+      progress: () => undefined,
+    };
+    const taking = cluster.on('one', ({ snapshots }) => snapshots.privateSnapshots.take(ctx, request));
+    await eventually(() => {
+      expect(renew.mock.calls.length).toBeGreaterThan(5);
+    });
+    expect(begin).not.toHaveBeenCalled();
+    point.open();
+    await urgent.commit();
+    await (await taking)[Symbol.asyncDispose]();
+    expect(begin).toHaveBeenCalledOnce();
+  });
 });
