@@ -70,7 +70,7 @@ it('undoes an update that has changed the tables, also the second time', async (
     expect(await total()).toContain('column "price" does not exist');
     await registry.stop();
     await host.ok('image', 'prune', '--force');
-    await shop.run(rollback.replace(' shop ', ' shop --yes -o backup=none '));
+    await shop.run(rollback.replace(' shop ', ' shop --yes '));
     await migrated();
     expect(await total()).toBe(sum);
     const containers = await shop.containers();
@@ -86,7 +86,7 @@ it('undoes an update that has changed the tables, also the second time', async (
   await sql("insert into orders values ('tea', 3), ('cake', 4)");
   expect(await total()).toBe('7');
   await publish(1);
-  await breakAndUndo(protect.replace(' shop ', ' shop --yes '));
+  await breakAndUndo(protect.replace(' shop ', ' shop --yes -o backup=none '));
 
   registry = await openRegistry();
   await sql("insert into orders values ('milk', 2)");
