@@ -3,7 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
-import { arm, disarm, startCrashHost } from '../../support/crash.js';
+import { arm, disarm, hasFired, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import { askAdmin } from '../../support/product.js';
 
@@ -51,9 +51,8 @@ it('copies for a rollback while the project runs, and exchanges the data in a fu
   arm(host, { action: 'wait', point: 'after rollback: preparing the data' });
   const canceled = shop.try('docker openebs snapshot rollback -p shop --yes');
   const operations = () => shop.run('docker openebs operation ls');
-  await waitFor('the rollback copies', async () =>
-    / rollback +project shop .*running +preparing/.test(await operations()),
-  );
+  const early = await Promise.race([canceled, waitFor('the rollback has copied', () => hasFired(host))]);
+  expect(early).toBe(true);
   const [id = ''] = /^\w+(?= +project rollback .* running)/m.exec(await operations()) ?? [];
   await shop.run(`docker openebs operation cancel ${id}`);
   disarm(host);
