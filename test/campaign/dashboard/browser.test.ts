@@ -289,9 +289,9 @@ test('it shows the progress of an operation, the command that cancels it, and ev
 });
 
 test('it shows services and routes, and HTML in labels as text', async () => {
-  // Without a space, because events hide a label that may be a command.
-  const html = '<img/src="x"/onerror=alert(1)>';
-  const labels = [`com.docker.compose.project=${html}`, `SERVICE_TAGS=${html}`, `note=${html}`];
+  // Events show only the name of an unknown label, and a name has no "=".
+  const html = '<img/src/onerror>';
+  const labels = [`com.docker.compose.project=${html}`, `SERVICE_TAGS=${html}`, `${html}=note`];
   await web3.ok(
     'run',
     '-d',
