@@ -17,6 +17,7 @@ import { checkAccess } from './checks.js';
 import { backupKeys, knownDefault } from '../records.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { BackupDeps } from '../deps.js';
+import type { Summary } from '../summary.js';
 import { withSummary, summaryOf } from '../volume-fields.js';
 
 /** A repository without its secrets. */
@@ -155,7 +156,7 @@ export class RepositoryService {
     const repository = await repositories.get(ctx, name);
     if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
     if (isPreview) return;
-    await forgetBackupsIn(ctx, records, name);
+    await forgetBackupsIn(ctx, this.#deps, name);
     await this.#write(ctx, 'destroy', repository, unchanged(backupKeys.repository(name), entry));
   }
 
@@ -265,14 +266,16 @@ function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
 }
 
 /**
- * Clears the volumes' summaries of backups in a removed repository. The cluster can no longer restore these,
- * and an empty repository may get the same name.
+ * Clears the summaries of backups in a removed repository. The cluster can no longer restore these, and an
+ * empty repository may get the same name. Only its own host can change the summary of a project.
  */
-async function forgetBackupsIn(ctx: Ctx, records: BackupDeps['records'], name: string): Promise<void> {
-  const isAffected = (volume: VolumeRecord) => {
-    const { last, lost } = summaryOf(volume);
-    return (last ?? lost)?.repository === name;
-  };
+async function forgetBackupsIn(
+  ctx: Ctx,
+  { node, records, summaries }: BackupDeps,
+  name: string,
+): Promise<void> {
+  const isInRepository = ({ last, lost }: Summary) => (last ?? lost)?.repository === name;
+  const isAffected = (volume: VolumeRecord) => isInRepository(summaryOf(volume));
   const forgotten = {
     last: undefined,
     lost: undefined,
@@ -284,5 +287,19 @@ async function forgetBackupsIn(ctx: Ctx, records: BackupDeps['records'], name: s
   for (const volume of records.volumes().filter(isAffected))
     await records.change(ctx, volume, (now) =>
       isAffected(now) ? withSummary(now, (summary) => ({ ...summary, ...forgotten })) : now,
+    );
+  for (const project of summaries.known().filter((one) => one.node === node && isInRepository(one)))
+    await summaries.change(
+      ctx,
+      project.name,
+      (now) =>
+        now && {
+          ...now,
+          last: undefined,
+          lost: undefined,
+          lastProven: undefined,
+          drops: undefined,
+          rehearsal: undefined,
+        },
     );
 }

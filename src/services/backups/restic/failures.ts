@@ -175,7 +175,8 @@ function wordsFor(
     missing: [
       `is not at ${publicUrlOf(repository.url)} for host ${host}`,
       repository.url.startsWith('/')
-        ? 'mount the same directory there on each host that stores volumes'
+        ? 'mount the same directory there on each host that stores volumes. If its files are lost for good, ' +
+          `run "docker openebs backup repo rm ${repository.name} --force", and add it again`
         : `check the server, or give the new URL to ${update}`,
     ],
     incomplete: ['has got an incomplete backup', 'remove that cause, and try again'],

@@ -105,6 +105,7 @@ beforeEach(async () => {
       setup,
       allowed,
       events: stub(events),
+      summaries: stub({ known: () => [] }),
     }),
   );
   const backups = stub<BackupService>({ retentionOf: () => new Map() });
