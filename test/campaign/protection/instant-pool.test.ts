@@ -33,7 +33,7 @@ test('protect creates the pool, which survives a reboot, returns with a restore,
   const host = await applicationHost('instant');
   const shop = await startShop(host);
   const plan = await shop.run('docker openebs project protect --dry-run');
-  expect(plan).toMatch(/creates pool instant, .* never shrinks/);
+  expect(plan).toMatch(/creates pool instant, .* gives unused space back/);
   expect(plan).toMatch(/shop_cache .*moves to pool instant/);
   expect(plan).toContain('hourly:24,daily:7');
   expect(await poolsOf(host)).toEqual({ default: 1 });

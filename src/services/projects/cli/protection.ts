@@ -135,7 +135,7 @@ function describePool({ createsPool, pool, poolBlocker }: ProtectionPlan): strin
   if (pool === null || !createsPool) return pool ?? '';
   return (
     `creates pool ${pool}, for instant snapshots: an image file that takes twice the size of the data and some GiB more. ` +
-    'It grows by itself, and never shrinks. To do without it, add --pool default'
+    'It grows by itself, and gives unused space back. To do without it, add --pool default'
   );
 }
 
