@@ -26,6 +26,15 @@ export const codes = {
     means: 'an empty volume has replaced one in the trash',
     command: 'volume restore ID --replace',
   },
+  'database-replaced': {
+    means: 'a database in a new place has replaced protected data',
+    command: 'snapshot rollback -p PROJECT --keep-data',
+    onlyIf: 'the last update has caused it',
+  },
+  'project-renamed': {
+    means: 'the former name of a project is still protected',
+    command: 'project unprotect PROJECT',
+  },
   'project-stray-copy': {
     means: 'a second host has containers of a project',
     command: 'docker compose -p PROJECT down',

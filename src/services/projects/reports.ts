@@ -2,6 +2,7 @@
  * Says for the projects of all hosts what was promised, and where that is not kept. It reads only from
  * memory, so any host can report a project whose host is down.
  */
+import { few } from '../../lib/text.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { findLongHold } from '../snapshots/front.js';
@@ -97,6 +98,8 @@ export class ProjectReports {
         problems: this.#problemsOfCopy(record, owner).map(located),
       };
     }
+    const renamed = this.#renamed(record);
+    if (renamed) return { ...known, isPromised: false, gaps: [], problems: [located(renamed)] };
     const reports = this.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
     const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
     const replaced = findReplacedVolumes(this.#records, record);
@@ -120,6 +123,23 @@ export class ProjectReports {
         ...reports.flatMap(({ problems }) => problems),
       ].map(located),
     };
+  }
+
+  /** Compose names a project after its directory. After a rename, the former name has nothing to protect. */
+  #renamed(record: ProjectRecord): Finding | null {
+    const { hasContainers, name, node, places, protection } = record;
+    if (protection === undefined || hasContainers || volumesOf(record).length > 0) return null;
+    const lost = places.filter(({ kind, mounts }) => kind === 'borrowed volume' && mounts.length === 0);
+    const successor = this.known().find(
+      (other) => other.node === node && lost.some(({ source }) => volumesOf(other).includes(source)),
+    );
+    if (successor?.protection === undefined) return null;
+    return wrong(
+      'project-renamed',
+      `project ${name}`,
+      `its data belongs to project ${successor.name} now, but it still has its schedules`,
+      advice`end them, and keep its backups: ${command`docker openebs project unprotect ${name}`}`,
+    );
   }
 
   /** The report of a skip has the same remedy. */
@@ -186,7 +206,7 @@ function locate(project: string, host: string, finding: Finding): Finding {
 }
 
 /** Reports a place that `protect` has converted before, or whose database it has not seen. */
-function lostUndoOf({ name, protection }: ProjectRecord, place: Place): Finding | null {
+function lostUndoOf({ name, places, protection }: ProjectRecord, place: Place): Finding | null {
   const { database, isLeftOut, key, kind, source } = place;
   if (protection === undefined || isLeftOut || !['directory', 'local volume'].includes(kind)) return null;
   const { converted, kept, unconverted = [] } = protection;
@@ -201,6 +221,14 @@ function lostUndoOf({ name, protection }: ProjectRecord, place: Place): Finding 
     return aboutPlace(place, wrong('gap-replaced-volume', object, what, advice`run "${protect}"${back}`));
   }
   if (database === undefined) return null;
+  const unused = places.filter((one) => converted.includes(one.key) && one.mounts.length === 0);
+  if (unused.length > 0) {
+    // A typo in a path or a renamed volume has this effect, and `protect` would keep the empty database.
+    const undo = command`docker openebs snapshot rollback -p ${name} --keep-data`;
+    const what = `it has a database in the new place ${describePlace(place)}, and no longer uses its data in ${few(unused.map(describePlace))}`;
+    const todo = advice`if that is a mistake, undo the edit. If it was the last update, run "${undo}". If you wanted it: ${protect}`;
+    return aboutPlace(place, wrong('database-replaced', object, what, todo, 'the new place has no undo'));
+  }
   const keep = command`docker openebs project protect ${name} --keep ${key}`;
   const what = `the database in ${describePlace(place)} has no undo: a rollback would leave it as it is`;
   return aboutPlace(

@@ -115,7 +115,12 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await followRemedy([host], 'container-missing');
     await shop.inside('web', 'true');
 
-    await shop.run(`sed -i 's,./data:,./newpg:,' compose.yaml; ${UP}; echo 18 >newpg/PG_VERSION`);
+    await order(shop, 'tea', '/d/a');
+    await shop.run(`sed -i 's,./data:,./typo:,' compose.yaml; ${UP}; echo 18 >typo/PG_VERSION`);
+    await followRemedy([host], 'database-replaced');
+    expect(await ordersOf(shop)).toBe('tea');
+
+    await shop.run(`sed -i 's|"./data:|"./newpg:/d/b",&|' compose.yaml; ${UP}; echo 18 >newpg/PG_VERSION`);
     await followRemedy([host], 'gap-new-database');
     await shop.run('mountpoint newpg');
   });
@@ -125,6 +130,19 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await shop.run('mv /srv/lost /srv/found');
     await followRemedy([host], 'path-renamed');
     await shop.run('mountpoint newpg');
+  });
+
+  it('is printed for the former name of a project that stays renamed', async () => {
+    const shop = await start('first', ['./pg:/d/a']);
+    await protect(shop);
+    await shop.run('docker compose down; mv /srv/first /srv/second');
+    const renamed = new Application(host, 'second');
+    await renamed.run(UP);
+    await waitFor('status reports it', async () => (await verdict(renamed)).includes('is now /srv/second'));
+    expect(await protect(renamed)).toContain('before each update, and hourly:24');
+    await followRemedy([host], 'project-renamed');
+    expect(await ordersOf(renamed)).toBe('tea');
+    await renamed.run('mountpoint pg');
   });
 
   it('is printed for a crash loop that nothing protects', async () => {

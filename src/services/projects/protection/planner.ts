@@ -133,7 +133,7 @@ export class ProtectionPlanner {
 
     // The default schedule is chosen once, when the project has a volume that a snapshot could keep.
     const options = { ...ofPool, ...savedProtection.options, ...ofProject };
-    const hasVolumes = newVolumes.length + ownVolumeNames(definition).length > 0;
+    const hasVolumes = newVolumes.length + paths.length + ownVolumeNames(definition).length > 0;
     if (options['snapshots'] === undefined && hasVolumes)
       options['snapshots'] = await this.#defaultSchedule(ctx, definition, choice, newBytes);
 

@@ -182,6 +182,8 @@ export const rows: Row[] = [
   },
   { code: 'container-missing', test: 'undo/mistakes.test.ts' },
   { code: 'container-restarting', test: 'undo/mistakes.test.ts' },
+  { code: 'database-replaced', test: 'undo/mistakes.test.ts' },
+  { code: 'project-renamed', test: 'undo/mistakes.test.ts' },
   { code: 'gap-new-database', test: 'undo/mistakes.test.ts' },
   {
     code: 'gap-not-backed-up',
