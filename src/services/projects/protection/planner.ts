@@ -133,9 +133,10 @@ export class ProtectionPlanner {
 
     // The default schedule is chosen once, when the project has a volume that a snapshot could keep.
     const options = { ...ofPool, ...savedProtection.options, ...ofProject };
-    const hasVolumes = newVolumes.length + paths.length + ownVolumeNames(definition).length > 0;
+    const own = [...new Set([...ownVolumeNames(definition), ...paths.map(({ volume }) => volume)])];
+    const hasVolumes = newVolumes.length + own.length > 0;
     if (options['snapshots'] === undefined && hasVolumes)
-      options['snapshots'] = await this.#defaultSchedule(ctx, definition, choice, newBytes);
+      options['snapshots'] = await this.#defaultSchedule(ctx, own, choice, newBytes);
 
     // All that root agrees to. The operation saves it in the state file of this host.
     const unconverted = choices
@@ -311,12 +312,12 @@ export class ProtectionPlanner {
   /** A pool that copies each snapshot gets few, and none if writers would wait for long. */
   async #defaultSchedule(
     ctx: Ctx,
-    definition: Definition,
+    own: readonly string[],
     { isMissing = false, moved, pool = defaultPoolOf(this.#deps) }: PoolChoice,
     newBytes: number,
   ): Promise<string> {
     const { pools, snapshots } = this.#deps;
-    const volumes = ownVolumeNames(definition).filter((name) => !moved.includes(name));
+    const volumes = own.filter((name) => !moved.includes(name));
     // A pool that the plugin is about to create has instant snapshots.
     const asksPool = !isMissing && (newBytes > 0 || volumes.length === 0);
     const costs = [
