@@ -6,6 +6,11 @@ export interface Ctx {
   readonly log: Log;
   readonly signal: AbortSignal;
   readonly requestId: string;
+  /**
+   * True for work that must keep pace with an update, so that it does not yield to its hold
+   * (lib/overload.ts).
+   */
+  readonly isUrgent?: boolean;
 }
 
 /** Adds a deadline, which comes later while the process is overloaded. The caller's signal still applies. */

@@ -19,6 +19,7 @@ import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { attempt } from './attempt.js';
 import type { WorkerAnswer, WorkerRequest } from './isolated-worker.js';
+import { stretched } from './overload.js';
 import { RecentMap } from './recent-map.js';
 import { Slots } from './slots.js';
 
@@ -129,7 +130,7 @@ export class IsolatedModule<M> implements Isolated<M> {
     if (usageOf(worker).memoryBytes > memoryBytes / 2) this.#stop();
     this.#idleTimer = setTimeout(() => {
       this.#stop();
-    }, idleMs).unref();
+    }, stretched(idleMs)).unref();
     return answer;
   }
 

@@ -6,7 +6,7 @@
  * It measures how late a timer is, because that shows each cause: a quota, a busy host, a virtual machine
  * without credits, and the process's own backlog. Leases and the hold of writers do not use this clock.
  */
-import { sleep } from './sleep.js';
+import { sleep, whenAborted } from './sleep.js';
 
 /**
  * No multiple of 100 ms, the usual period of a quota. Otherwise the timer would always be due at its start.
@@ -20,6 +20,8 @@ const SLOWDOWN = 4;
 /** Docker's next call usually follows within this time. */
 const URGENT_PAUSE_MS = 3000;
 const MAX_YIELD_MS = 120_000;
+/** A hold that takes longer waits for a disk or another host, and not for this process. */
+const HOLD_PRECEDENCE_MS = 8000;
 
 /** The newest is last. */
 let wereLate: readonly boolean[] = [];
@@ -28,6 +30,8 @@ let lagMs = 0;
 let isWatching = false;
 let urgentCalls = 0;
 let urgentUntilMs = 0;
+/** Each aborts when the precedence of its hold ends. */
+const holds = new Set<AbortSignal>();
 
 /** Measures until the signal aborts. A process that does not call this never counts as overloaded. */
 export async function watchOverload(signal: AbortSignal): Promise<void> {
@@ -95,4 +99,21 @@ export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
   const endMs = performance.now() + MAX_YIELD_MS;
   const isBusy = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
   while (isBusy() && !signal.aborted && performance.now() < endMs) await sleep(2 * SAMPLE_MS, signal);
+}
+
+/** Gives the hold of writers for an update precedence over other work, until `ended` aborts. */
+export function noteHold(ended: AbortSignal): void {
+  const hold = AbortSignal.any([ended, AbortSignal.timeout(HOLD_PRECEDENCE_MS)]);
+  holds.add(hold);
+  hold.addEventListener('abort', () => holds.delete(hold));
+}
+
+/**
+ * Waits while a slow process holds writers for an update. Nearly all of its work asks the engine every
+ * few steps, and a hold never does, so the hold then has the process to itself.
+ */
+export function yieldToHolds(signal: AbortSignal): Promise<unknown> | undefined {
+  // A process that is late only now and then has too little time for both, too.
+  if (holds.size === 0 || !wereLate.includes(true)) return undefined;
+  return Promise.all(Array.from(holds, (hold) => whenAborted(AbortSignal.any([hold, signal]))));
 }

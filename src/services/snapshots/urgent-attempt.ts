@@ -14,7 +14,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { setTimeLimit } from '../../lib/overload.js';
+import { noteHold, setTimeLimit } from '../../lib/overload.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import { requireVolume } from '../../volumes/lookup.js';
@@ -92,6 +92,7 @@ export class UrgentAttempt implements UrgentSnapshot {
     };
     for (const { name } of this.#request.volumes)
       this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, { ended, onWait });
+    noteHold(ended);
     this.#noteProgress();
     void this.#renewPauses(ended);
     const sinceMs = performance.now();

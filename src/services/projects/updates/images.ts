@@ -79,7 +79,7 @@ export class UpdateImages {
     const replaced = this.#replaced.get(project) ?? new Map<string, Promise<void>>();
     this.#replaced.set(project, replaced);
     if (replaced.has(image)) return;
-    const pinning = this.#pin(this.#life, project, image).catch((err: unknown) => {
+    const pinning = this.#pin({ ...this.#life, isUrgent: true }, project, image).catch((err: unknown) => {
       this.#life.log.warn({ project, image, err }, 'cannot protect the former image from prunes');
     });
     replaced.set(image, pinning);
@@ -91,12 +91,13 @@ export class UpdateImages {
    */
   async pinUntagged(project: string, images: readonly SavedImage[]): Promise<void> {
     const { engine } = this.#deps;
+    const urgent = { ...this.#life, isUrgent: true };
     const pinning = images.map(async ({ id, reference }) => {
-      const next = await engine.inspect(this.#life, 'images', reference);
+      const next = await engine.inspect(urgent, 'images', reference);
       if (next === null || next.Id === id) return;
-      await this.#pin(this.#life, project, id);
+      await this.#pin(urgent, project, id);
       // The next build can come before the definition has this image.
-      await keepImage(this.#life, engine, project, { id: next.Id, reference });
+      await keepImage(urgent, engine, project, { id: next.Id, reference });
     });
     // The check repeats what has failed.
     await Promise.allSettled(pinning);

@@ -6,6 +6,7 @@ import type { Ctx } from '../../../context.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { yieldToHolds } from '../../../lib/overload.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import type { ProjectDeps } from '../deps.js';
 import { noteEvent } from '../snapshots/events.js';
@@ -95,6 +96,7 @@ export class UpdateJudge {
     const all = await this.#locks.run(project, ctx.signal, () => this.#listPending(project));
     for (const pending of all) {
       const key = `${project}@${pending.name}`;
+      await yieldToHolds(ctx.signal);
       const completion = await commitCaptures(ctx, deps, pending, this.#captured.get(key));
       const { contents } = completion;
       const hasData = await this.#hasData({ ...pending, ...contents });

@@ -76,7 +76,8 @@ interface Watched {
 }
 
 export class Updates {
-  readonly #life: Ctx;
+  /** For what has to happen before the updater goes on. */
+  readonly #urgent: Ctx;
   readonly #deps: ProjectDeps;
   readonly #judge: UpdateJudge;
   readonly #images: UpdateImages;
@@ -89,7 +90,7 @@ export class Updates {
   readonly #watched = new Map<string, Watched>();
 
   constructor(life: Ctx, deps: ProjectDeps, locks: ProjectLocks) {
-    this.#life = life;
+    this.#urgent = { ...life, isUrgent: true };
     this.#deps = deps;
     this.#judge = new UpdateJudge(deps, locks);
     this.#images = new UpdateImages(life, deps);
@@ -182,7 +183,7 @@ export class Updates {
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
-    if (action === 'start') this.#deps.definitions.creations.noteStart(this.#life, name, actorId);
+    if (action === 'start') this.#deps.definitions.creations.noteStart(this.#urgent, name, actorId);
     if (action === 'start') this.#readings.add(name);
     this.#queue.add(name);
   }
@@ -217,11 +218,11 @@ export class Updates {
     if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
     this.#joinableSnapshot(watched).join(actorId);
     if (isRun) {
-      const inspected = engine.inspect(this.#life, 'containers', actorId).catch(() => null);
+      const inspected = engine.inspect(this.#urgent, 'containers', actorId).catch(() => null);
       watched.oneOffs.push({ event, inspected });
     } else {
       watched.unstarted.add(actorId);
-      this.#deps.definitions.creations.noteCreation(this.#life, definition, actorId);
+      this.#deps.definitions.creations.noteCreation(this.#urgent, definition, actorId);
       const label = Labels[IMAGE_LABEL];
       for (const former of settledContainers(definition))
         if (former.service === serviceOf({ Labels }) && label !== undefined && !hasImage(former, label))
@@ -234,7 +235,7 @@ export class Updates {
     const last = watched.earlySnapshots.at(-1);
     if (last && last.joinableMs > 0) return last;
     const name = nameByTime(new Date(), new Set(watched.names), NAME_PREFIX);
-    const early = new EarlySnapshot(this.#life, this.#deps, watched.project, name);
+    const early = new EarlySnapshot(this.#urgent, this.#deps, watched.project, name);
     for (const stop of watched.stops.values()) early.noteStop(stop);
     watched.names = [...watched.names.slice(-10), name];
     watched.earlySnapshots = [...watched.earlySnapshots, early];
