@@ -85,12 +85,14 @@ export class StartingService implements VolumeService {
 
   async mount(ctx: Ctx, name: string, mountId: string): Promise<string> {
     const { service } = await this.#awaitStart(ctx, 'to change');
-    return this.unlessPaused(name, () => urgently(() => service.mount(ctx, name, mountId)));
+    return this.unlessPaused(name, () =>
+      urgently(() => service.mount({ ...ctx, isUrgent: true }, name, mountId)),
+    );
   }
 
   async unmount(ctx: Ctx, name: string, mountId: string): Promise<void> {
     const { service } = await this.#awaitStart(ctx, 'to change');
-    await service.unmount(ctx, name, mountId);
+    await service.unmount({ ...ctx, isUrgent: true }, name, mountId);
   }
 
   async get(ctx: Ctx, name: string): Promise<VolumeView> {

@@ -1,9 +1,11 @@
 import { afterEach, expect, it } from 'vitest';
 import {
   isOverloaded,
+  noteHold,
   setTimeLimit,
   urgently,
   watchOverload,
+  yieldToHolds,
   yieldToUrgentCalls,
 } from '../../../src/lib/overload.js';
 import { sleep } from '../../../src/lib/sleep.js';
@@ -34,4 +36,21 @@ it('in an overloaded process, a time limit expires later, and background work wa
   await stop();
   await report;
   expect(order).toEqual(['mount', 'limit', 'report']);
+});
+
+it('other work waits for the hold of an update only in a process that is late', async () => {
+  const hold = new AbortController();
+  const { signal } = new AbortController();
+  noteHold(hold.signal);
+  expect(yieldToHolds(signal)).toBeUndefined();
+
+  await overload();
+  const order: string[] = [];
+  const work = Promise.resolve(yieldToHolds(signal)).then(() => order.push('work'));
+  await sleep(1);
+  order.push('hold');
+  hold.abort();
+  await work;
+  expect(order).toEqual(['hold', 'work']);
+  expect(yieldToHolds(signal)).toBeUndefined();
 });
