@@ -722,6 +722,13 @@ describe('docker openebs cluster recover, restore', () => {
     },
   );
 
+  it('restore does not take --yes for a backup of another cluster', async () => {
+    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({ id: 'new' })), ...backupOfC1 };
+    const { err } = await run('cluster', 'state-backup', 'restore', '/x', '--yes');
+    expect(err).toMatch(/from another cluster[^]*add --confirm c1\n$/);
+    expect(changes()).toEqual([]);
+  });
+
   it('state-backup prints the path of the new file, or lists all files', async () => {
     plugin.routes = { 'POST /v1/cluster/state-backups': backups, 'GET /v1/cluster/state-backups': backups };
     expect(await run('cluster', 'state-backup')).toEqual({

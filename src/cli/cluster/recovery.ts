@@ -40,9 +40,11 @@ export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof changedMember
     `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
     'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
     'both would use the same images.';
+  // A wrong file must not cost a script its cluster.
+  const asked = isForeign ? { ...call, options: { ...call.options, yes: false } } : call;
   return recover(call, context, what, {
     backup: file,
-    confirm: await confirmClusterId(call, context, what, id),
+    confirm: await confirmClusterId(asked, context, what, id),
   });
 };
 
