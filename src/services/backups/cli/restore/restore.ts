@@ -89,6 +89,8 @@ async function carryOut(
   if (dryRun) return restore.preview(projects);
   if (running !== null) return restore.followProjects(running, projects);
   if (plan.restores.length + projects.length > 0) printLines(context, tableOf(plan, projects));
+  // Whoever answers the questions has to know which newer backups the plan passes over.
+  if (context.input.isTerminal) printLines(context, restore.takeNotes());
   await confirmReplacement(context, plan, options);
   await confirmFiles(
     context,
@@ -169,6 +171,11 @@ class Restore {
     this.#plan = plan;
     this.#notes = [...plan.notes];
     this.#problems = [...plan.problems];
+  }
+
+  /** Returns the notes so far, which the output then leaves out. */
+  takeNotes(): string[] {
+    return this.#notes.splice(0);
   }
 
   /**
