@@ -499,6 +499,11 @@ export const parts: readonly Part[] = [
       shortBench('postgres'),
     ],
   },
+  {
+    name: 'busy',
+    covers: ['src/services/projects/updates/', 'src/services/snapshots/'],
+    steps: [folder('busy')],
+  },
   // From each commit in `releasedCommits` of support/released.ts.
   {
     name: 'upgrade',
