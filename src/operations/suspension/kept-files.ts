@@ -6,6 +6,7 @@ import { createReadStream } from 'node:fs';
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
+import { mustSucceed, runCommand } from '../../dataplane/command.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { DockerClient } from '../../docker/client.js';
 import { readOwnFiles, writeOwnFiles } from '../../docker/own-files.js';
@@ -87,10 +88,12 @@ export class KeptFiles {
   }
 
   /** Leaves the archives that no successor has taken. */
-  async remove(operation: string): Promise<void> {
+  async remove(ctx: Ctx, operation: string): Promise<void> {
     const directory = this.#paths.view(this.#directoryOf(operation));
     const names = (await unlessMissing(readdir(directory))) ?? [];
     const spare = names.filter((name) => !name.endsWith(UNDELIVERED));
+    const sizes = await Promise.all(spare.map(async (name) => (await stat(path.join(directory, name))).size));
+    if (sizes.some((size) => size > 0)) await syncContainers(ctx, directory);
     if (spare.length === names.length) return removeDurably(directory);
     for (const name of spare) await removeDurably(path.join(directory, name));
   }
@@ -103,6 +106,17 @@ export class KeptFiles {
   #directoryOf(operation: string): string {
     return childOf(this.#paths.suspensions, operation);
   }
+}
+
+/**
+ * The engine does not sync what it unpacks into a container. It keeps containers on the disk of the plugin's
+ * own root, or with containerd's image store below /var/lib.
+ */
+async function syncContainers(ctx: Ctx, belowVarLib: string): Promise<void> {
+  mustSucceed(
+    'sync',
+    await runCommand(ctx, 'sync', ['--file-system', '/', belowVarLib], { timeoutMs: Infinity }),
+  );
 }
 
 /** Opens the file only when it is read. A stream that nobody reads would fail unheard after a rename. */

@@ -295,7 +295,7 @@ export class Suspension {
     const { keptFiles, pathMounts, pins } = this.#deps;
     const { unmounted } = this.record;
     await pins.removeAll(ctx, this.#operation);
-    await keptFiles.remove(this.#operation);
+    await keptFiles.remove(ctx, this.#operation);
     await this.#stored.remove();
     for (const volume of unmounted) pathMounts.check(volume);
   }
