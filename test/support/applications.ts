@@ -72,8 +72,8 @@ export class Application {
   }
 
   /** Like `try`, but returns the output, and throws if the script fails. */
-  run(script: string): Promise<string> {
-    return this.#host.shellOk(this.#inDirectory(script), { timeoutMs: LONG_WAIT_MS });
+  run(script: string, timeoutMs = LONG_WAIT_MS): Promise<string> {
+    return this.#host.shellOk(this.#inDirectory(script), { timeoutMs });
   }
 
   /** Runs a script in the container of a service. It needs no Compose file. */

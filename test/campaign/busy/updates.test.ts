@@ -14,6 +14,8 @@ import { say } from '../../support/say.js';
 import { updatesOf } from '../../support/updates.js';
 
 const UPDATES = Number(process.env['UPDATES'] ?? 100);
+/** The other work yields to the updates, so one of its commands can last as long as they do. */
+const TEST_MS = 900_000 + UPDATES * 90_000;
 const LOOPS_PER_CORE = 8;
 const PAUSE_MS = 3000;
 /** Each update replaces the application, and each fourth one also the database. */
@@ -85,7 +87,7 @@ async function startOtherWork(host: LabHost): Promise<() => Promise<void>> {
   let isOver = false;
   const repeat = async (what: string, application: Application, scripts: string[]) => {
     let rounds = 0;
-    for (; !isOver; rounds += 1) for (const script of scripts) await application.run(script);
+    for (; !isOver; rounds += 1) for (const script of scripts) await application.run(script, TEST_MS);
     say(`${what}: ${String(rounds)}`);
   };
   const work = Promise.allSettled([
@@ -106,7 +108,7 @@ async function startOtherWork(host: LabHost): Promise<() => Promise<void>> {
 
 it(
   'each update on a busy host has a snapshot that brings back all earlier commits',
-  { timeout: 900_000 + UPDATES * 90_000 },
+  { timeout: TEST_MS },
   async ({ skip }) => {
     if (whyNoConda !== null) skip(whyNoConda);
     const host = await applicationHost('busy');
