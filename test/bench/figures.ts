@@ -62,6 +62,8 @@ function rowsOf(table: Record<string, object>, nameOf: (row: string, column: str
 const LOOP = 'each request passes through the one thread of its loop device';
 const FUSE = 'each request passes through a loop device and FUSE, which qemu-img skips';
 const COMMIT = 'a commit passes through a loop device, and needs two flushes on ext4 instead of one';
+const COMMIT_IN_IMAGE =
+  'a commit passes through two loop devices, and the first write to a block after a snapshot copies it';
 const REMOTE_COMMIT =
   'a commit passes through a loop device, FUSE, QEMU and tgtd: 18 context switches instead of 5';
 const ONE_BY_ONE =
@@ -185,6 +187,8 @@ export const figures = {
     'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4, cause: REMOTE_COMMIT },
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.5, cause: REMOTE_COMMIT },
+    'PostgreSQL in a protected directory, 1 client': { slack: 1.9, cause: COMMIT_IN_IMAGE },
+    'PostgreSQL in a protected directory, 8 clients': { slack: 1.5, cause: COMMIT_IN_IMAGE },
   },
   snapshots: {
     'rollback of a project of three services': {
@@ -212,6 +216,8 @@ export const figures = {
   protect: {
     'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
     'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },
+    'protect, 100,000 files': { isLong: true },
+    'protect, 100,000 files: stop': { isLong: true },
     'protect, 6 local volumes: stop': { isWork: true },
     'protect, 6 local volumes: own containers started during the stop': {},
     'protect, 24 local volumes: stop': { isWork: true },

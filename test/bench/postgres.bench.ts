@@ -1,14 +1,18 @@
-/** Compares PostgreSQL on a volume, directly and over iSCSI, with Docker's local driver on the same disk. */
+/**
+ * Compares PostgreSQL on a volume, directly and over iSCSI, and in a directory that `project protect` has
+ * converted, with Docker's local driver: a plain directory on the same disk.
+ */
 import { afterAll, beforeAll, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
+import { Application, startApplicationHost } from '../support/applications.js';
 import { waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { pgbench, POSTGRES_VOLUME, startPostgres } from '../support/pgbench.js';
-import { createVolume, inside, NO_TRASH, startProductHost } from '../support/product.js';
+import { createVolume, inside, NO_TRASH } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { atLeast, atMost, hasLongFigures, median, report, sized } from './table.js';
 
-const DRIVERS = ['local', 'openebs', 'iscsi'] as const;
+const DRIVERS = ['local', 'openebs', 'iscsi', 'protected'] as const;
 /** Many short rounds in turn, and their median: the speed of a shared machine changes within seconds. */
 const SECONDS = 1;
 const ROUNDS = sized(9, 1);
@@ -17,11 +21,11 @@ const SCALE = sized(10, 1);
 let host: LabHost;
 
 const server = `
-  ${bin}/initdb --pgdata=/data/db --no-locale --encoding=UTF8 --auth=trust >/dev/null
+  [ -d /data/db ] || ${bin}/initdb --pgdata=/data/db --no-locale --encoding=UTF8 --auth=trust >/dev/null
   exec ${bin}/postgres -D /data/db -c listen_addresses= -c unix_socket_directories=/tmp -c shared_buffers=256MB`;
 
 beforeAll(async () => {
-  host = await startProductHost({ name: 'postgres' }, NO_TRASH);
+  host = await startApplicationHost('postgres', NO_TRASH);
   await importSoakImage(host);
 });
 
@@ -30,36 +34,49 @@ afterAll(async () => {
   report('postgres');
 });
 
+/** Starts the database of a driver, in a container of that name, and fills it. */
+async function startDatabase(driver: (typeof DRIVERS)[number]): Promise<void> {
+  const project = new Application(host, driver);
+  const isDirectory = driver === 'protected';
+  const db = {
+    image: 'soak',
+    pull_policy: 'never',
+    container_name: driver,
+    user: '1234',
+    network_mode: 'none',
+    shm_size: '300M',
+    stop_signal: 'SIGINT',
+    command: ['sh', '-ec', server],
+    volumes: [isDirectory ? './data:/data' : 'data:/data'],
+  };
+  const volumes = isDirectory ? {} : { data: { name: `on-${driver}`, external: true } };
+  await project.write({ 'compose.yaml': { services: { db }, volumes } });
+  await project.run('docker compose run --rm -T --user 0 db chown 1234 /data; docker compose up -d');
+  const untilReady = () =>
+    waitFor('the database answers', async () => {
+      return (await host.docker('exec', driver, `${bin}/pg_isready`, '-h', '/tmp')).code === 0;
+    });
+  await untilReady();
+  await inside(host, driver, `${bin}/pgbench -h /tmp -i -q -s ${String(SCALE)} postgres 2>/dev/null`);
+  // Otherwise the first rounds would compete with the writing of these tables.
+  await inside(host, driver, `${bin}/psql -h /tmp -c checkpoint postgres`);
+  if (!isDirectory) return;
+  await project.run('docker openebs project protect --yes --convert ./data -o backup=none');
+  await untilReady();
+}
+
 test('measures transactions per second', async () => {
   await host.ok('volume', 'create', 'on-local');
   await createVolume(host, 'on-openebs', { size: '5G' });
   await createVolume(host, 'on-iscsi', { size: '5G', access: 'iscsi' });
-  const prepare = async (driver: string) => {
-    const volume = ['-v', `on-${driver}:/data`];
-    await host.ok('run', '--rm', '--network', 'none', ...volume, 'soak', 'chown', '1234', '/data');
-    const database = [
-      'run',
-      '-d',
-      '--name',
-      driver,
-      '--user',
-      '1234',
-      '--network',
-      'none',
-      '--shm-size',
-      '300M',
-    ];
-    await host.ok(...database, ...volume, 'soak', 'sh', '-ec', server);
-    await waitFor('the database answers', async () => {
-      return (await host.docker('exec', driver, `${bin}/pg_isready`, '-h', '/tmp')).code === 0;
-    });
-    await inside(host, driver, `${bin}/pgbench -h /tmp -i -q -s ${String(SCALE)} postgres 2>/dev/null`);
-    // Otherwise the first rounds would compete with the writing of these tables.
-    await inside(host, driver, `${bin}/psql -h /tmp -c checkpoint postgres`);
-  };
-  await Promise.all(DRIVERS.map(prepare));
+  await Promise.all(DRIVERS.map(startDatabase));
   for (const clients of [1, 8]) {
-    const rates: Record<(typeof DRIVERS)[number], number[]> = { local: [], openebs: [], iscsi: [] };
+    const rates: Record<(typeof DRIVERS)[number], number[]> = {
+      local: [],
+      openebs: [],
+      iscsi: [],
+      protected: [],
+    };
     for (let round = 0; round < ROUNDS; round += 1) {
       for (const driver of DRIVERS) {
         const run = `${bin}/pgbench -h /tmp -n -c ${String(clients)} -j 2 -T ${String(SECONDS)} postgres 2>/dev/null`;
@@ -70,6 +87,7 @@ test('measures transactions per second', async () => {
     for (const [name, own, percent] of [
       ['PostgreSQL', rates.openebs, 90],
       ['PostgreSQL over iSCSI', rates.iscsi, 60],
+      ['PostgreSQL in a protected directory', rates.protected, 85],
     ] as const)
       atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, median(own), {
         goal: (percent / 100) * local,

@@ -9,7 +9,7 @@ import type { LabHost } from '../support/lab.js';
 import { NO_TRASH, startProductHost } from '../support/product.js';
 import { makeSharingPool } from '../support/snapshots.js';
 import { updatesOf } from '../support/updates.js';
-import { atMost, median, report, sized, timedMs } from './table.js';
+import { atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
 
 const SERVICES = ['db', 'cache', 'web'];
 let host: LabHost;
@@ -149,6 +149,40 @@ test.each([
     goal: 2,
     unit: '',
     yardstick: 'fixed',
+  });
+  await shop.run(`${compose} stop`);
+});
+
+test.runIf(hasLongFigures)('measures a directory with many small files', async () => {
+  const shop = new ComposeProject(host, 'many-files');
+  shop.write('.env', 'COMPOSE_PROJECT_NAME=many-files\n');
+  shop.write('docker-compose.yml', {
+    services: { web: { image: 'lab', stop_signal: 'SIGKILL', volumes: ['./data:/data'] } },
+  });
+  const compose = (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
+  await shop.run(`mount --bind .. ..
+    for folder in $(seq ${String(sized(100, 1))}); do
+      mkdir -p data/$folder
+      head -c 2000K /dev/urandom | split -b 2K -a 3 - data/$folder/
+    done
+    sync -f data; ${compose} up -d`);
+  const copyMs = await timedMs(() => shop.run('cp -a data ../copy; sync -f ../copy'));
+  const findMs = await timedMs(() => shop.run('find data -size +1G'));
+  let events: ContainerEvent[] = [];
+  const protectMs = await timedMs(async () => {
+    const protect = 'docker openebs project protect --yes --convert ./data -o pool=instant -o backup=none';
+    events = await eventsDuring(shop, protect);
+  });
+  const stop = events.filter(({ Actor }) => Actor.Attributes['com.docker.compose.project'] === 'many-files');
+  atMost('protect, 100,000 files', protectMs / 1000, {
+    goal: (3 * copyMs) / 1000 + 5,
+    unit: 's',
+    yardstick: `3 times cp -a and sync (${(copyMs / 1000).toFixed(1)} s), plus 5 s`,
+  });
+  atMost('protect, 100,000 files: stop', (stop.at(-1)!.timeNano - stop[0]!.timeNano) / 1e9, {
+    goal: (5 * findMs) / 1000 + 3,
+    unit: 's',
+    yardstick: `5 times find (${(findMs / 1000).toFixed(1)} s), plus 3 s`,
   });
   await shop.run(`${compose} stop`);
 });
