@@ -36,6 +36,7 @@ import {
   type ProjectRecord,
   type ProjectRecords,
   type ProjectSummary,
+  volumesOf,
 } from './hosts/records.js';
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
@@ -408,12 +409,16 @@ export class ProjectTracker {
     );
   }
 
-  /** Docker's event for a removed volume does not name its project. */
-  #hasLostVolume({ places }: ProjectRecord): boolean {
-    const { records } = this.#deps;
+  /**
+   * Docker's event for a removed volume does not name its project, and it has none for a converted directory
+   * that a renamed project has inherited.
+   */
+  #hasLostVolume(record: ProjectRecord): boolean {
+    const { pathMounts, records } = this.#deps;
+    const isInherited = (name: string) =>
+      pathMounts.all().some(({ project, volume }) => volume === name && project !== record.name);
     return (
-      records.current &&
-      places.some(({ kind, source }) => kind === 'volume' && !records.readableVolume(source))
+      records.current && volumesOf(record).some((name) => !records.readableVolume(name) || isInherited(name))
     );
   }
 
