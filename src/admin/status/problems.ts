@@ -124,7 +124,10 @@ function isRestarting({ nodes: { nodes }, workloads }: Documents, { host, isHost
 }
 
 function asRestart(problem: Problem): Problem {
+  const restart: Problem = { ...problem, level: 'note', isRestart: true, atRisk: [] };
+  // Its heartbeat ends with these minutes, and then nothing shows that only the plugin has to be enabled.
+  if (problem.code === 'plugin-stopped') return restart;
   const minutes = String(MAY_BE_LOST_SECONDS / 60);
   const todo = `nothing if it is restarting. It was stopped on purpose, so this is a problem only after ${minutes} minutes`;
-  return { ...problem, level: 'note', isRestart: true, atRisk: [], todo, remedies: [] };
+  return { ...restart, todo, remedies: [] };
 }

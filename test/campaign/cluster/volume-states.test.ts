@@ -95,7 +95,6 @@ test('a volume is unavailable while the plugin of its host is disabled', async (
   expect((await openebs(first, 'status')).stdout).toMatch(
     /^Waiting for the restart of second[^]*host second: its plugin is stopped/,
   );
-  // For five minutes it counts as a restart, which has no remedy.
   await followRemedy([first, second], 'plugin-stopped');
   await untilShown(hosts, 'used', 'ready');
   await untilWell(first);

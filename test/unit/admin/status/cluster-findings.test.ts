@@ -505,4 +505,10 @@ describe('the problems', () => {
   ])('judge %s', (_name, b, stoppedSecondsAgo, verdict) => {
     expect(verdictOf(problemsOf(statusWith(b, stoppedSecondsAgo)))).toBe(verdict);
   });
+
+  it('say how to enable a stopped plugin while its restart is awaited', () => {
+    const [problem] = problemsOf(statusWith({ isStopped: true }, 20));
+    expect(problem).toMatchObject({ code: 'plugin-stopped', isRestart: true, remedies: [{ host: 'b' }] });
+    expect(problem?.todo).toContain('docker plugin enable openebs');
+  });
 });
