@@ -38,7 +38,11 @@ export class ComposeEngine extends LocalVolumesEngine {
   override async startContainer(ctx: unknown, key: string): Promise<void> {
     const container = this.containers.get(this.nameOf(key));
     if (container?.isRunning !== false) return super.startContainer(ctx, key);
-    for (const volume of this.#pluginVolumesOf(container)) await this.#driver.mount(volume, container.id);
+    for (const volume of this.#pluginVolumesOf(container)) {
+      await this.#driver.mount(volume, container.id);
+      // Without this event, the plugin takes the mount for Docker's copy of an image's files.
+      this.#emit({ type: 'volume', action: 'mount', actorId: volume, attributes: { container: container.id } });
+    }
     await super.startContainer(ctx, key);
     this.troubles.delete(container.name);
     container.startedAt = new Date().toISOString();
@@ -95,7 +99,10 @@ export class ComposeEngine extends LocalVolumesEngine {
 
   #report(action: string, { id: actorId, name, spec }: FakeContainer): void {
     const attributes = { ...spec.Labels, name, image: spec.Image ?? '' };
-    const timeNano = String(BigInt(Date.now()) * 1_000_000n);
-    this.onEvent({ type: 'container', action, actorId, attributes, scope: 'local', timeNano });
+    this.#emit({ type: 'container', action, actorId, attributes });
+  }
+
+  #emit(event: Omit<DockerEvent, 'scope' | 'timeNano'>): void {
+    this.onEvent({ ...event, scope: 'local', timeNano: String(BigInt(Date.now()) * 1_000_000n) });
   }
 }

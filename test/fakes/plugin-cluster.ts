@@ -203,6 +203,7 @@ export class PluginCluster extends UndoCluster implements Hosts {
     docker.onEvent = (event) => {
       void this.on(node, () => {
         const item = { kind: 'event', event } as const;
+        parts.lateReleases.onEvent(item);
         parts.pathMounts.onEvent(item);
         for (const service of services) service.onDockerEvent?.(item);
         return Promise.resolve();
