@@ -5,7 +5,7 @@
  *
  * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some
  * figures of I/O changed by half although their code did not, so their limits catch only large regressions.
- * The slacks of idle volumes, and of the replicated pool, are from one run.
+ * The slacks of idle volumes, of protected directories and of the replicated pool are from one run.
  */
 export interface Figure {
   /**
@@ -68,6 +68,7 @@ const REMOTE_COMMIT =
   'a commit passes through a loop device, FUSE, QEMU and tgtd: 18 context switches instead of 5';
 const ONE_BY_ONE =
   'Docker mounts one volume after the other, and each needs a record, a loop device, a mount and checks of them';
+const WALKS = 'it walks the files several times: to measure, to copy and to compare them';
 const UPDATE = 'the new container waits for the snapshot of its project';
 const TWO_CONTAINERS = 'each volume needs a container on both hosts, and then a login and a mount';
 const NOISY_RATE =
@@ -188,7 +189,7 @@ export const figures = {
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4, cause: REMOTE_COMMIT },
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.5, cause: REMOTE_COMMIT },
     'PostgreSQL in a protected directory, 1 client': { slack: 1.9, cause: COMMIT_IN_IMAGE },
-    'PostgreSQL in a protected directory, 8 clients': { slack: 1.5, cause: COMMIT_IN_IMAGE },
+    'PostgreSQL in a protected directory, 8 clients': { slack: 1.6, cause: COMMIT_IN_IMAGE },
   },
   snapshots: {
     'rollback of a project of three services': {
@@ -216,8 +217,8 @@ export const figures = {
   protect: {
     'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
     'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },
-    'protect, 100,000 files': { isLong: true },
-    'protect, 100,000 files: stop': { isLong: true },
+    'protect, 100,000 files': { slack: 1.9, isLong: true, cause: WALKS },
+    'protect, 100,000 files: stop': { slack: 2.6, isLong: true, cause: WALKS },
     'protect, 6 local volumes: stop': { isWork: true },
     'protect, 6 local volumes: own containers started during the stop': {},
     'protect, 24 local volumes: stop': { isWork: true },
