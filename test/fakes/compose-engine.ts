@@ -41,7 +41,12 @@ export class ComposeEngine extends LocalVolumesEngine {
     for (const volume of this.#pluginVolumesOf(container)) {
       await this.#driver.mount(volume, container.id);
       // Without this event, the plugin takes the mount for Docker's copy of an image's files.
-      this.#emit({ type: 'volume', action: 'mount', actorId: volume, attributes: { container: container.id } });
+      this.#emit({
+        type: 'volume',
+        action: 'mount',
+        actorId: volume,
+        attributes: { container: container.id },
+      });
     }
     await super.startContainer(ctx, key);
     this.troubles.delete(container.name);
