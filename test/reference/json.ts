@@ -70,13 +70,19 @@ function describe(shape: Shape, objects: Map<string, string>): string {
   return 'values' in shape ? shape.values.map((value) => `'${value}'`).join('|') : shape.type;
 }
 
+/** The type of a field for which the page gives none. */
+function impliedType(field: string): string {
+  if (/^(is|has)[A-Z]/.test(field)) return 'boolean';
+  return /(^b|B)ytes$|Seconds$/.test(field) ? 'number' : 'string';
+}
+
 function describeObject({ base, fields, name }: ObjectShape, objects: Map<string, string>): string {
   const inherited = base?.name === undefined ? null : base;
   const texts = Object.entries(fields)
     .filter(([field, shape]) => inherited?.fields[field] !== shape)
     .map(([field, shape]) => {
       const type = describe(shape, objects);
-      return `${field}${shape.isOptional ? '?' : ''}${type === 'string' ? '' : `: ${type}`}`;
+      return `${field}${shape.isOptional ? '?' : ''}${type === impliedType(field) ? '' : `: ${type}`}`;
     });
   const text = `${inherited ? `${describe(inherited, objects)} & ` : ''}{${texts.join(', ')}}`;
   if (name === undefined) return text;

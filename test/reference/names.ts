@@ -14,7 +14,7 @@ import { findingCodes } from './codes.js';
 import { formsOf, kindOf, pathsOf } from './json.js';
 import { eventActions, tables } from './tables.js';
 
-/** The tables whose first column has names, with the kind of these. */
+/** The lists whose items begin with names, with the kind of these. */
 const KINDS: Readonly<Record<string, string>> = {
   settings: 'setting',
   tuning: 'setting',
@@ -29,9 +29,8 @@ export async function presentNames(): Promise<string[]> {
     const kind = table.startsWith('policy-')
       ? `policy-option ${table.slice('policy-'.length)}:`
       : KINDS[table];
-    return kind === undefined
-      ? []
-      : Array.from(text.matchAll(/^\| `([^`]+)`/gm), ([, name]) => `${kind} ${name!}`);
+    const names = text.match(/(?<=^- (?:`[^`]+`, )*`)[^`]+/gm) ?? [];
+    return kind === undefined ? [] : names.map((name) => `${kind} ${name}`);
   });
   const rules = readFileSync('docs/examples/prometheus-alerts.yml', 'utf8');
   return [

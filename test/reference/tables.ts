@@ -22,41 +22,64 @@ import { LABELS } from './labels.js';
 
 const plugins = await loadPlugins();
 
-type Row = readonly string[];
 export const code = (text: string) =>
   text === '' ? '' : text.includes('`') ? `\`\`${text}\`\`` : `\`${text}\``;
 
-function table(heads: Row, rows: readonly Row[]): string {
-  const line = (cells: Row) => `| ${cells.map((cell) => cell.replaceAll('|', String.raw`\|`)).join(' | ')} |`;
-  return [line(heads), line(heads.map(() => '---')), ...rows.map(line)].join('\n');
+/**
+ * An item of a list. names.ts reads the names at its start. Lists replace tables, because one longer cell
+ * would change each line of a table.
+ */
+function item(names: string | readonly string[], meaning: string, fallback = ''): string {
+  const head = [names].flat().map(code).join(', ');
+  return `- ${head}${fallback === '' ? '' : ` (${code(fallback)})`}: ${meaning}`;
 }
 
-function settingsTable(all: Readonly<Record<string, readonly [string, string]>>): string {
-  const rows = Object.entries(all).map(([name, [fallback, meaning]]) => [
-    code(name),
-    code(fallback),
-    meaning,
-  ]);
-  return table(['Setting', 'Default', 'Meaning'], rows);
+/** The settings of the stand-alone registrator that the plugin has too, with the same meaning and default. */
+const SHARED = /^(LOG_LEVEL|CONSUL_TAKE_OVER|ETCD_USER|(ETCD|CONSUL)_\w+_FILE)$/;
+
+function registratorSettingList(): string {
+  const all = Object.entries<readonly [string, string]>(registratorSettings);
+  const shared = all.map(([name]) => name).filter((name) => SHARED.test(name));
+  return [
+    ...all.flatMap(([name, [fallback, meaning]]) => (SHARED.test(name) ? [] : item(name, meaning, fallback))),
+    item(shared, 'As for the plugin, but the files are in the container'),
+  ].join('\n');
 }
 
 /** The settings that no user should need. docs/settings.md has them. */
 const TUNING =
   /^(NODE_ID|ACCESS|MEMBER_GRACE|MAX_VOLUMES|TARGET_ADDRESS|VSM_IDLE|SCHEDULER_FAILURE|REGISTRY_AT_STOP|BACKUP_MAX_HOLD|\w+_TIMEOUT|(EVENTS|STATE_BACKUP)_\w+)$/;
 
-function policyTable<Config>({ config }: PolicyDefinition<Config>): string {
+function optionsOf<Config>({ config }: PolicyDefinition<Config>) {
   const schema = z.toJSONSchema(config, { io: 'input' }) as {
     properties: Record<string, { default: string | boolean; description?: string }>;
   };
-  const rows = Object.entries(schema.properties).map(([name, option]) => [
-    code(name),
-    code(String(option.default)),
-    option.description ?? '',
-  ]);
-  return table(['Option', 'Default', 'Meaning'], rows);
+  return Object.entries(schema.properties).map(([name, option]) => ({
+    name,
+    line: item(name, option.description ?? '', String(option.default)),
+  }));
 }
 
-async function metricsTable(): Promise<string> {
+/** The page begins with the policy services, so the others only name the options that they share with it. */
+function policyList<Config>(policy: PolicyDefinition<Config>, described = optionsOf(services)): string {
+  const known = new Set(described.map(({ line }) => line));
+  const options = optionsOf(policy);
+  const shared = options.filter(({ line }) => known.has(line)).map(({ name }) => name);
+  return [
+    ...options.map(({ line }) => line).filter((line) => !known.has(line)),
+    ...(shared.length === 0 ? [] : [item(shared, 'as for `services`')]),
+  ].join('\n');
+}
+
+/** Metrics for the diagnosis of the plugin itself, by subject. The page only names them. */
+const INTERNALS: Readonly<Record<string, RegExp>> = {
+  'The process of the plugin.': /^(process|nodejs|openebs_event_loop)_/,
+  'How the plugin follows Docker.': /^openebs_(event_(stream|lag|dropouts)|objects)/,
+  'How it stores events.': /^openebs_journal_/,
+  'The registrator and its policies.': /^openebs_(policy|registrat)/,
+};
+
+async function metricList(): Promise<string> {
   // Names and help texts do not depend on the values.
   const none = stub<MetricsSource>({
     healthy: true,
@@ -66,11 +89,17 @@ async function metricsTable(): Promise<string> {
     .flatMap(({ metrics = [] }) => metrics)
     .map((group) => ({ ...group, read: () => ({}) }));
   const text = await createMetrics(() => none, groups).text();
-  const rows = Array.from(
-    text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm),
-    ([, name, help, kind]) => [code(name ?? ''), kind ?? '', help ?? ''],
-  );
-  return table(['Metric', 'Kind', 'Meaning'], rows);
+  const metrics = Array.from(text.matchAll(/^# HELP (\S+) (.*)$/gm), ([, name = '', help = '']) => ({
+    name,
+    help,
+    subject: Object.keys(INTERNALS).find((subject) => INTERNALS[subject]?.test(name)),
+  }));
+  const namesOf = (subject: string) =>
+    metrics.filter((one) => one.subject === subject).map(({ name }) => name);
+  return [
+    ...metrics.filter(({ subject }) => subject === undefined).map(({ name, help }) => item(name, help)),
+    ...Object.keys(INTERNALS).map((subject) => item(namesOf(subject), subject)),
+  ].join('\n');
 }
 
 /** Returns the actions of the plugin's own events, by their type. */
@@ -82,15 +111,15 @@ export function eventActions(): Map<string, string[]> {
   return actions;
 }
 
-/** Such as `-f/--force`. A required option is in the usage. */
-function flagsOf({ options = {} }: Command): string {
-  return Object.entries(options)
+/** A required option is in the usage. The page says once that each `ls` has `--filter` and `--quiet`. */
+function commandItem(command: Command): string {
+  const flags = Object.entries(command.options ?? {})
     .filter(([, { kind }]) => kind !== 'required')
-    .map(([field, { short }]) => code(`${short === undefined ? '' : `-${short}/`}${longFormOf(field)}`))
-    .join(' ');
+    .filter(([field]) => !(command.name.endsWith(' ls') && ['filter', 'quiet'].includes(field)))
+    .map(([field, { short }]) => code(`${short === undefined ? '' : `-${short}/`}${longFormOf(field)}`));
+  return item(usageOf(command).replace(' [OPTIONS]', ''), [`${command.summary}.`, ...flags].join(' '));
 }
 
-/** A list, because one longer code would change each line of a table. */
 function codeList(): string {
   const problems = findingCodes.flatMap(([name, entry]) => {
     if ('informs' in entry) return [];
@@ -104,54 +133,42 @@ function codeList(): string {
   return `${problems.join('\n')}\n\nThese only inform: ${notes.join(', ')}.`;
 }
 
+function volumeOptionList(): string {
+  const ofServices = new VolumeExtensions(plugins.flatMap((one) => one.volumes ?? [])).options;
+  const options = optionTable(parseConfig({}).defaults, ofServices);
+  return options
+    .map(([name, fallback, meaning, allowed]) => {
+      const values = allowed === 'see below' ? 'see `-o help`' : allowed;
+      return item(name, `${meaning}. Allowed: ${values}`, fallback);
+    })
+    .join('\n');
+}
+
 export async function tables(): Promise<Readonly<Record<string, string>>> {
   const { env } = pluginConfigWith(await loadSettings());
   const settingsOf = (isTuning: boolean) =>
-    settingsTable(
-      Object.fromEntries(
-        env
-          .filter(({ name }) => TUNING.test(name) === isTuning)
-          .map(({ name, value, description }) => [name, [value, description]]),
-      ),
-    );
+    env
+      .filter(({ name }) => TUNING.test(name) === isTuning)
+      .map(({ name, value, description }) => item(name, description, value))
+      .join('\n');
   const json = describeJson(commands);
   return {
-    'volume-options': table(
-      ['Option', 'Default', 'Meaning', 'Allowed'],
-      optionTable(
-        parseConfig({}).defaults,
-        new VolumeExtensions(plugins.flatMap((one) => one.volumes ?? [])).options,
-      ).map(([name, fallback, meaning, allowed]) => [
-        code(name),
-        fallback,
-        meaning,
-        allowed === 'see below' ? 'a list for each file system: `-o help` prints it' : allowed,
-      ]),
-    ),
+    'volume-options': volumeOptionList(),
     settings: settingsOf(false),
     tuning: settingsOf(true),
-    'registrator-settings': settingsTable(registratorSettings),
-    commands: table(
-      ['Command', 'Options', 'What it does'],
-      commands.map((command) => [
-        code(usageOf(command).replace(' [OPTIONS]', '')),
-        flagsOf(command),
-        command.summary,
-      ]),
+    'registrator-settings': registratorSettingList(),
+    commands: commands.map(commandItem).join('\n'),
+    'policy-services': policyList(services, []),
+    'policy-traefik': policyList(traefik),
+    'policy-skydns': policyList(skydns),
+    'policy-loadbalancer': policyList(loadbalancer),
+    metrics: await metricList(),
+    events: Array.from(eventActions(), ([type, actions]) => item(type, actions.map(code).join(', '))).join(
+      '\n',
     ),
-    'policy-services': policyTable(services),
-    'policy-traefik': policyTable(traefik),
-    'policy-skydns': policyTable(skydns),
-    'policy-loadbalancer': policyTable(loadbalancer),
-    metrics: await metricsTable(),
-    events: table(
-      ['Type', 'Actions'],
-      Array.from(eventActions(), ([type, actions]) => [code(type), actions.map(code).join(', ')]),
-    ),
-    labels: table(
-      ['Label', 'Meaning'],
-      Object.entries(LABELS).map(([name, meaning]) => [code(name), meaning]),
-    ),
+    labels: Object.entries(LABELS)
+      .map(([name, meaning]) => item(name, meaning))
+      .join('\n'),
     codes: codeList(),
     'json-commands': json.commands,
     'json-objects': json.objects,

@@ -87,7 +87,7 @@ describe('the documentation', () => {
     expect(toSource).toEqual([]);
   });
 
-  it('lists each kind of key and each path of a host among the stored formats', () => {
+  it('lists each kind of key and each path of a host in src/STORED.md', () => {
     const sources = globSync('src/{cluster/state/keys.ts,services/**/*.ts}').map(textOf).join();
     const keys = sources.match(/(?<=\{root\}\/|\{keys\.(?:root|transient)\})[\w-]+/g) ?? [];
     const files = plugins.flatMap((one) => one.files ?? []);
@@ -96,7 +96,7 @@ describe('the documentation', () => {
         /(?<=\/var\/lib\/openebs\/)[\w.-]+/g,
       ) ?? [];
     expect(Math.min(keys.length, paths.length)).toBeGreaterThan(20);
-    const page = textOf('docs/compatibility.md');
+    const page = textOf('src/STORED.md');
     expect([...keys, ...paths].filter((name) => !page.includes(code(name)))).toEqual([]);
   });
 

@@ -549,7 +549,7 @@ const addedTo = ({ HostConfig }: Inspected) =>
     ),
   );
 
-test('data-plane containers have only the privileges that docs/security.md lists', async () => {
+test('data-plane containers have only the privileges that src/THREATS.md lists', async () => {
   await createVolume(host, 'db', { size: '64M' });
   await startIdle(host, 'user', 'db');
   const { id } = await statusOf(host, 'db');
