@@ -59,8 +59,7 @@ export interface MountObservation {
  *
  * dioread_lock: ext4 marks blocks as written before it writes their data. Without this option it marks them
  * afterwards, which fails if the pool is full. Later writes to these blocks then read as zeros after the next
- * mount, even if they were flushed and acknowledged (measured on Linux 6.18: PostgreSQL lost pages of an
- * index after its recovery).
+ * mount, even if they were flushed and acknowledged (as of Linux 6.18).
  */
 const MOUNT_OPTIONS: Record<FileSystem, readonly string[]> = {
   ext4: ['dioread_lock', 'discard'],
