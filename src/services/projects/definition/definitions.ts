@@ -13,10 +13,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
-import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { projectOf } from '../../../docker/container-spec.js';
-import { containerStateOf } from '../../../docker/container-state.js';
-import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import { imagesUsedBy, type SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
@@ -44,6 +41,7 @@ import { Creations, definitionAfter, type Overtaken } from './creations.js';
 import { findManager } from './managers.js';
 import type { Parser } from './parser.js';
 import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
+import { withSecrets } from './secrets.js';
 
 export interface DefinitionDeps extends Core {
   readonly store: ProjectStore;
@@ -230,10 +228,13 @@ export class Definitions {
     const services =
       hasComposeFile(deployment) && isParsed(deployment) ? deployment.contents?.services : undefined;
     const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
-    const withSecrets = await Promise.all(
-      present.containers.map((one) => this.#withSecrets(ctx, one, deployment, stored)),
+    const existing = await Promise.all(
+      present.containers.map((container) => {
+        const earlier = stored?.containers.find(({ id }) => id === container.id);
+        return withSecrets(ctx, this.#deps.engine, container, { deployment, earlier });
+      }),
     );
-    const containers = [...withSecrets, ...kept];
+    const containers = [...existing, ...kept];
     const volumes = await this.#volumesOf(ctx, project, { present: present.volumes, kept, stored });
     const formerNetworks = (kept.length > 0 ? (stored?.networks ?? []) : []).filter(
       ({ name }) => !present.networks.some((one) => one.name === name),
@@ -265,40 +266,6 @@ export class Definitions {
       ...now,
     ]);
     return { ...stored, deployment: { ...deployment, files, restartedAt: new Date().toISOString() } };
-  }
-
-  /**
-   * An update removes the container before anybody could read them. Compose copies them at its first start.
-   */
-  async #withSecrets(
-    ctx: Ctx,
-    container: SavedContainer,
-    deployment: Deployment,
-    stored: Definition | null,
-  ): Promise<SavedContainer> {
-    const paths = copiedPathsIn(deployment, container.service);
-    const earlier = stored?.containers.find(({ id }) => id === container.id);
-    const known = earlier?.copiedFiles ?? [];
-    // Some versions of Compose copy no logins, so only a start is a reason to look for them. Each read
-    // mounts the volumes, which would take them from the new host of a move.
-    const hasStarted = container.wasRunning && earlier?.wasRunning !== true;
-    const isAwaited = (path: string) =>
-      !known.some((one) => one.path === path) && (path !== API_SOCKET_LOGINS || hasStarted);
-    if (!paths.some(isAwaited) || (earlier && (await this.#hasNeverRun(ctx, container))))
-      return { ...container, copiedFiles: known };
-    const copiedFiles = await readCopiedFiles(ctx, this.#deps.engine, container, paths).catch(
-      (err: unknown) => {
-        // A snapshot or a backup reads them again, and reports the cause.
-        ctx.log.debug({ container: container.name, err }, 'cannot read the secrets of a container');
-        return known;
-      },
-    );
-    return { ...container, copiedFiles };
-  }
-
-  async #hasNeverRun(ctx: Ctx, { id, wasRunning }: SavedContainer): Promise<boolean> {
-    const inspected = wasRunning ? null : await this.#deps.engine.inspect(ctx, 'containers', id);
-    return inspected !== null && !containerStateOf(inspected).hasRun;
   }
 
   /**
@@ -489,15 +456,6 @@ interface Origin {
   readonly files: readonly SavedFile[];
   /** As in `ReadRequest`. */
   readonly asRead?: readonly SavedFile[] | undefined;
-}
-
-/** Returns where Compose copies secrets and configs into the containers of a service. */
-export function copiedPathsIn(
-  { contents, services }: Pick<Deployment, 'contents' | 'services'>,
-  service: string,
-): readonly string[] {
-  const read = (contents?.copiedPaths ?? []).filter((one) => one.service === service).map(({ path }) => path);
-  return services?.find(({ name }) => name === service)?.copiedPaths ?? [...new Set(read)];
 }
 
 const readFilesShape = deploymentShape.pick({ source: true, files: true, contents: true });

@@ -15,7 +15,7 @@ import {
   type Source,
   withoutSizeLimit,
 } from '../../imports/front.js';
-import { copiedPathsIn } from '../definition/definitions.js';
+import { copiedPathsIn } from '../definition/secrets.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ExtensionReport } from '../extension.js';
 import type { ProjectRecord } from '../hosts/records.js';

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
-import { copiedPathsIn } from '../definition/definitions.js';
+import { copiedPathsIn } from '../definition/secrets.js';
 import type { Deployment } from '../model/deployment.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';

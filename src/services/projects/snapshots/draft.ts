@@ -4,7 +4,7 @@ import { AppError } from '../../../errors.js';
 import { nameByTime } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import { servicesNotDescribed } from '../comparison.js';
-import { copiedPathsIn } from '../definition/definitions.js';
+import { copiedPathsIn } from '../definition/secrets.js';
 import type { ProjectDeps } from '../deps.js';
 import { describePlace, isLeftBehind } from '../places/place.js';
 import type { Place } from '../model/place.js';
