@@ -12,6 +12,7 @@ import type { Core } from '../../core.js';
 import type { Definition, ProjectObjects } from '../model/definition.js';
 import { settledContainers } from '../updates/former-containers.js';
 import { MAX_BYTES } from './reader.js';
+import { withSecrets } from './secrets.js';
 
 /** The containers that Docker has created before it started any of them. */
 interface Batch {
@@ -48,14 +49,17 @@ export class Creations {
     });
   }
 
-  /** Only now does a container have its name and all its networks. */
-  noteStart(ctx: Ctx, project: string, id: string): void {
-    const batch = this.#batchesOf(project).find(({ containers }) => containers.get(id) === null);
+  /**
+   * Only now does a container have its name, its secrets and all its networks.
+   * @param known says which secrets to read
+   */
+  noteStart(ctx: Ctx, known: Definition, id: string): void {
+    const batch = this.#batchesOf(known.project).find(({ containers }) => containers.get(id) === null);
     if (batch === undefined) return;
     batch.hasStarted = true;
     batch.containers.set(
       id,
-      this.#inspect(ctx, id).catch(() => null),
+      this.#inspect(ctx, known, id).catch(() => null),
     );
   }
 
@@ -86,6 +90,12 @@ export class Creations {
   async filesOf(project: string, created: readonly SavedContainer[]): Promise<readonly SavedFile[]> {
     const hasAll = ({ containers }: Batch) => created.every(({ id }) => containers.has(id));
     return created.length > 0 ? ((await this.#batchesOf(project).find(hasAll)?.files) ?? []) : [];
+  }
+
+  /** Returns the secrets that a new container had at its start, so that a capture need not read them again. */
+  async secretsOf(project: string, id: string): Promise<SavedContainer['copiedFiles']> {
+    const batch = this.#batchesOf(project).find(({ containers }) => containers.has(id));
+    return (await batch?.containers.get(id))?.copiedFiles ?? [];
   }
 
   /** Call it when the stored definition has these containers. */
@@ -123,19 +133,19 @@ export class Creations {
     return (await Promise.all(read)).flatMap((file) => (file?.copy ? file : []));
   }
 
-  async #inspect(ctx: Ctx, id: string): Promise<SavedContainer | null> {
+  async #inspect(ctx: Ctx, { deployment }: Definition, id: string): Promise<SavedContainer | null> {
     const { engine } = this.#deps;
     const inspected = await engine.inspect(ctx, 'containers', id);
     const inspectImage = (image: string) => engine.inspect(ctx, 'images', image);
     return inspected && (await hasOwnComposeLabels(inspected, inspectImage))
-      ? saveContainer(inspected)
+      ? withSecrets(ctx, engine, saveContainer(inspected), { deployment })
       : null;
   }
 }
 
 /**
- * Returns the definition that a project had after an overtaken `up`. Its secrets are those of the former
- * containers, because nobody could read them in time.
+ * Returns the definition that a project had after an overtaken `up`. A container that was removed before its
+ * secrets could be read has those of the former one.
  */
 export function definitionAfter(
   stored: Definition,
@@ -144,7 +154,9 @@ export function definitionAfter(
 ): Definition {
   const former = settledContainers(stored);
   const formerOf = ({ name }: SavedContainer) => former.find((one) => one.name === name);
-  const created = containers.map((one) => ({ ...one, copiedFiles: formerOf(one)?.copiedFiles ?? [] }));
+  const created = containers.map((one) =>
+    one.copiedFiles.length > 0 ? one : { ...one, copiedFiles: formerOf(one)?.copiedFiles ?? [] },
+  );
   const isReplaced = ({ name }: SavedContainer) => containers.some((one) => one.name === name);
   const added = <Item extends { readonly name: string }>(
     known: readonly Item[],

@@ -229,9 +229,10 @@ export class Definitions {
       hasComposeFile(deployment) && isParsed(deployment) ? deployment.contents?.services : undefined;
     const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
     const existing = await Promise.all(
-      present.containers.map((container) => {
+      present.containers.map(async (container) => {
         const earlier = stored?.containers.find(({ id }) => id === container.id);
-        return withSecrets(ctx, this.#deps.engine, container, { deployment, earlier });
+        const atStart = await this.creations.secretsOf(project, container.id);
+        return withSecrets(ctx, this.#deps.engine, container, { deployment, earlier, atStart });
       }),
     );
     const containers = [...existing, ...kept];

@@ -13,18 +13,20 @@ import type { Deployment } from '../model/deployment.js';
 /** What is known about a container already. */
 export interface Knowledge {
   readonly deployment: Deployment;
-  /** The same container at an earlier reading. */
+  /** The same container at an earlier capture. */
   readonly earlier?: SavedContainer | undefined;
+  /** What was read when Docker reported its start. */
+  readonly atStart?: SavedContainer['copiedFiles'];
 }
 
 export async function withSecrets(
   ctx: Ctx,
   engine: DockerClient,
   container: SavedContainer,
-  { deployment, earlier }: Knowledge,
+  { atStart = [], deployment, earlier }: Knowledge,
 ): Promise<SavedContainer> {
   const paths = copiedPathsIn(deployment, container.service);
-  const known = earlier?.copiedFiles ?? [];
+  const known = atStart.length > 0 ? atStart : (earlier?.copiedFiles ?? []);
   // Some versions of Compose copy no logins, so only a start is a reason to look for them. Each read
   // mounts the volumes, which would take them from the new host of a move.
   const hasStarted = container.wasRunning && earlier?.wasRunning !== true;

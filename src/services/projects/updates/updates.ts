@@ -183,7 +183,8 @@ export class Updates {
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
-    if (action === 'start') this.#deps.definitions.creations.noteStart(this.#urgent, name, actorId);
+    const { creations } = this.#deps.definitions;
+    if (action === 'start') creations.noteStart(this.#urgent, watched.project.definition, actorId);
     if (action === 'start') this.#readings.add(name);
     this.#queue.add(name);
   }

@@ -98,7 +98,7 @@ describe.for([
 });
 
 it('updates that follow each other faster than the plugin can judge have their own containers and files', async () => {
-  const shop = await UpdatedShop.open();
+  const shop = await UpdatedShop.open({ db, web: { ...web, secret: 'key 0' } });
   const busy = Promise.withResolvers<undefined>();
   const list = shop.engine.labeledContainers.bind(shop.engine);
   vi.spyOn(shop.engine, 'labeledContainers').mockImplementation((...args) =>
@@ -111,7 +111,7 @@ it('updates that follow each other faster than the plugin can judge have their o
     ['2', edited('2')],
     ['3', edited('2')],
   ] as const) {
-    shop.edit({ db: { ...db, ...ofDb }, web: { ...web, ...edited(version) } });
+    shop.edit({ db: { ...db, ...ofDb }, web: { ...web, ...edited(version), secret: `key ${version}` } });
     files.push(shop.disk.files.get(COMPOSE_FILE));
     await shop.composeUp();
     await setImmediate();
@@ -127,6 +127,9 @@ it('updates that follow each other faster than the plugin can judge have their o
   expect(manifests.map((one) => shop.dataOf(one)[1])).toEqual(['first', '1', '2']);
   const states = [...manifests, (await shop.tracking.store.findDefinition('shop')) as Manifest];
   expect(states.map(fileOf)).toEqual(files);
+  const secretsOf = ({ containers }: Manifest) =>
+    containers.flatMap(({ copiedFiles }) => copiedFiles.map(({ base64 }) => atob(base64)));
+  expect(states.map(secretsOf)).toEqual([['key 0'], ['key 1'], ['key 2'], ['key 3']]);
   const valuesOf = ({ containers }: Manifest) =>
     containers.map(({ service, spec }) => `${service} ${String(spec['Env'])}`).toSorted();
   expect(states.map(valuesOf)).toEqual([
