@@ -92,7 +92,7 @@ export class Creations {
     return created.length > 0 ? ((await this.#batchesOf(project).find(hasAll)?.files) ?? []) : [];
   }
 
-  /** Returns the secrets that a new container had at its start, so that a capture need not read them again. */
+  /** Returns the secrets that a new container had at its start, so that no capture reads them again. */
   async secretsOf(project: string, id: string): Promise<SavedContainer['copiedFiles']> {
     const batch = this.#batchesOf(project).find(({ containers }) => containers.has(id));
     return (await batch?.containers.get(id))?.copiedFiles ?? [];

@@ -41,6 +41,7 @@ import { Creations, definitionAfter, type Overtaken } from './creations.js';
 import { findManager } from './managers.js';
 import type { Parser } from './parser.js';
 import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
+import { RemovedReplicas } from './replicas.js';
 import { withSecrets } from './secrets.js';
 
 export interface DefinitionDeps extends Core {
@@ -56,6 +57,7 @@ export class Definitions {
   readonly creations: Creations;
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
+  readonly #replicas = new RemovedReplicas();
   readonly #listeners: ((project: string) => void)[] = [];
   /** By project: the IDs of the containers that have restarted since its last capture. */
   readonly #restarted = new Map<string, readonly string[]>();
@@ -92,17 +94,26 @@ export class Definitions {
     return this.#locks.run(project, ctx.signal, async () => {
       let stored = await this.#deps.store.findDefinition(project);
       const declared = (stored?.volumes ?? []).map(({ name }) => name);
-      const present = await this.creations.observe(
-        project,
-        () => observeProject(ctx, this.#deps, project, { declared }),
-        async (overtaken, now) => {
-          stored &&= await this.#catchUp(ctx, stored, overtaken, now);
-        },
-      );
+      const observe = async () => {
+        const now = await observeProject(ctx, this.#deps, project, { declared });
+        stored &&= await this.#withReplicas(stored, now);
+        return now;
+      };
+      const present = await this.creations.observe(project, observe, async (overtaken, now) => {
+        stored &&= await this.#catchUp(ctx, stored, overtaken, now);
+      });
       const definition = await this.#describe(ctx, project, stored, present);
       if (definition) await this.#replace(ctx, stored, definition);
       return definition;
     });
+  }
+
+  async #withReplicas(stored: Definition, now: ProjectObjects): Promise<Definition> {
+    const whole = this.#replicas.addTo(stored, now.containers);
+    if (whole === stored) return stored;
+    await this.#deps.store.saveDefinition(whole);
+    this.#replicas.note(stored, whole);
+    return whole;
   }
 
   async #catchUp(
@@ -125,6 +136,7 @@ export class Definitions {
       await this.#beforeNewContainers?.(ctx, stored, definition);
     if (JSON.stringify(definition) !== JSON.stringify(stored))
       await this.#deps.store.saveDefinition(definition);
+    if (stored) this.#replicas.note(stored, definition);
     this.creations.noteCaptured(definition);
   }
 

@@ -225,6 +225,55 @@ describe('an update', () => {
   });
 });
 
+describe('replicas that are removed one by one', () => {
+  async function removeInTurn(...numbers: number[]): Promise<UpdatedShop> {
+    const shop = await UpdatedShop.open({ db, web: { ...web, scale: 3 } });
+    for (const number of numbers) await remove(shop, number).then(() => shop.inspect());
+    return shop;
+  }
+
+  async function remove(shop: UpdatedShop, number: number): Promise<void> {
+    await shop.engine.stopContainer(ctx, `shop-web-${String(number)}`);
+    await shop.engine.remove(ctx, 'containers', `shop-web-${String(number)}`);
+  }
+
+  /** Returns the replicas that the rollback of an update would start. */
+  async function update(shop: UpdatedShop, scale: number): Promise<string[]> {
+    shop.edit({ web: { ...web, ...edited('new'), scale } });
+    await shop.composeUp();
+    const { containers } = (await shop.updates()).at(-1)!;
+    return containers
+      .flatMap(({ name, service, wasRunning }) => (service === 'web' && wasRunning ? name : []))
+      .toSorted();
+  }
+
+  const all = ['shop-web-1', 'shop-web-2', 'shop-web-3'];
+
+  it.for([1, 3])('are all in the snapshot of an update to %i of them', async (scale) => {
+    const shop = await removeInTurn(2, 1, 3);
+    shop.wait(HOUR_MS);
+    expect(await update(shop, scale)).toEqual(all);
+  });
+
+  it('are all in it if the update follows the last removal at once', async () => {
+    const shop = await removeInTurn(1, 2);
+    await remove(shop, 3);
+    expect(await update(shop, 3)).toEqual(all);
+  });
+
+  it('are not in it if the service was scaled down', async () => {
+    expect(await update(await removeInTurn(3, 2), 1)).toEqual(['shop-web-1']);
+  });
+
+  it('are not in it if the service was scaled down long before a "down"', async () => {
+    const shop = await removeInTurn(3, 2);
+    shop.wait(HOUR_MS);
+    await shop.composeDown();
+    await shop.inspect();
+    expect(await update(shop, 3)).toEqual(['shop-web-1']);
+  });
+});
+
 describe('no writer is held', () => {
   it('for a restart, or an "up" that changes nothing', async () => {
     const shop = await UpdatedShop.open();
