@@ -43,12 +43,15 @@ export interface Tracking {
   readonly crashLoops: CrashLoops;
   readonly reports: ProjectReports;
   readonly tracker: ProjectTracker;
+  /** Replace its function to let an update wait for its snapshot. */
+  readonly pauses: { awaitAllUrgent: () => Promise<void> };
 }
 
 /** The tracker gets no events, so it looks at a project only when a test or a command asks. */
 export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
   const { disk, engine, node, records, scanOf = () => ({}), sharesEngine = true, state } = host;
   const store = new ProjectStore(join(host.directory, 'projects'));
+  const pauses = { awaitAllUrgent: () => Promise.resolve() };
   const core = stub<Core>({
     node,
     records,
@@ -56,7 +59,7 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
     ownState: state,
     engine: asEngine(engine),
     userDisk: stub(disk),
-    pauses: stub({ awaitAllUrgent: () => Promise.resolve() }),
+    pauses: stub({ awaitAllUrgent: () => pauses.awaitAllUrgent() }),
     pathMounts: host.pathMounts ?? noPathMounts(),
     config: stub({ clusterApi: sharesEngine }),
   });
@@ -89,5 +92,5 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
         ),
     },
   );
-  return { store, definitions, projectRecords, crashLoops: createCrashLoops(core), reports, tracker };
+  return { store, definitions, projectRecords, crashLoops: createCrashLoops(core), reports, tracker, pauses };
 }

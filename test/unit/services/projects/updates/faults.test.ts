@@ -419,3 +419,19 @@ it('a plugin that is killed in an update leaves a true snapshot or a problem, wi
     expect(await problemsOf(shop), point).toHaveLength(isTrue ? 0 : 1);
   }
 }, 120_000);
+
+it('scans no directory while an update waits for its snapshot, also if that has begun after the inspection', async () => {
+  const shop = await UpdatedShop.open();
+  const capture = Promise.withResolvers<undefined>();
+  const wait = vi.spyOn(shop.tracking.pauses, 'awaitAllUrgent');
+  wait.mockResolvedValueOnce().mockReturnValue(capture.promise);
+  const inspecting = shop.tracking.tracker.inspect(ctx, 'shop', { scans: true });
+  const list = vi.spyOn(shop.engine, 'list');
+  const hasBegunToScan = () =>
+    list.mock.calls.some(([, , filters]) => filters?.['driver']?.includes('local'));
+  await untilTrue(() => wait.mock.calls.length === 2);
+  expect(hasBegunToScan()).toBe(false);
+  capture.resolve(undefined);
+  await inspecting;
+  expect(hasBegunToScan()).toBe(true);
+});
