@@ -56,6 +56,8 @@ export class HttpDockerClient extends DockerClient {
   readonly #creating = new Set<string>();
   /** By the IDs of the last ones that it has created. */
   readonly #created = new RecentMap<string, true>(REMEMBERED_CONTAINERS);
+  /** The IDs of the containers that it stops now. */
+  readonly #stopping = new Set<string>();
 
   /** @param docker from `openEngine` */
   constructor(docker: Docker) {
@@ -170,7 +172,17 @@ export class HttpDockerClient extends DockerClient {
     const path = `${pathOf('containers', container)}/${verb}`;
     const stop = (signal: AbortSignal) =>
       orAbsent(() => request(this.#docker, path, signal, { method: 'POST' }), null);
-    await call(ctx, `${verb} container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
+    this.#stopping.add(inspected.Id);
+    try {
+      await call(ctx, `${verb} container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
+    } finally {
+      this.#stopping.delete(inspected.Id);
+    }
+  }
+
+  /** True if the container with this ID gets its signals from this client now. */
+  isStopping(id: string): boolean {
+    return this.#stopping.has(id);
   }
 
   async setRestartPolicy(ctx: Ctx, container: string, policy: RestartPolicy): Promise<void> {

@@ -5,13 +5,14 @@
  * update, because a pull or a build deletes the image whose tag it takes.
  *
  * Only a running container protects an image from `prune --all`, and from Watchtower's `--cleanup`. So an
- * image of the newest update gets a pin while no container of the project runs it. The pin starts at the
- * first sign of an update, because such a prune can follow at once. After a rollback, the newer image gets
- * one.
+ * image of the project or of its newest update gets a pin while no container of the project runs it. The pin
+ * starts at the first sign of an update or a stop, because such a prune can follow at once. After a rollback,
+ * the newer image gets one.
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
-import { imagesUsedBy, type SavedImage } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
+import { SharedCalls } from '../../../lib/shared-calls.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
 import type { ProjectDeps } from '../deps.js';
@@ -21,7 +22,7 @@ import { keptUpdatesOf } from '../model/kept-updates.js';
 import { isRunningState, settledContainers } from './former-containers.js';
 
 const PREFIX = 'openebs-undo-';
-/** A container that only restarts needs no pin. */
+/** A container that only restarts runs again after this time. */
 const RESTART_MS = 3000;
 
 /** A project name cannot contain a dot. */
@@ -35,6 +36,10 @@ export class UpdateImages {
   readonly #queue: WorkQueue;
   /** By project: the IDs of images that an update is replacing, and the start of their pins. */
   readonly #replaced = new Map<string, Map<string, Promise<void>>>();
+  /** By the IDs of the containers that have got their stop signal: the names of the pins of their images. */
+  readonly #stopping = new Map<string, readonly string[]>();
+  /** By the names of pins. Replicas get their signals together. */
+  readonly #starts = new SharedCalls<void>();
   /** By project: the IDs of the images of its definition, when this process last tagged them. */
   readonly #tagged = new Map<string, string>();
 
@@ -78,11 +83,24 @@ export class UpdateImages {
   pinReplaced(project: string, image: string): void {
     const replaced = this.#replaced.get(project) ?? new Map<string, Promise<void>>();
     this.#replaced.set(project, replaced);
-    if (replaced.has(image)) return;
-    const pinning = this.#pin({ ...this.#life, isUrgent: true }, project, image).catch((err: unknown) => {
-      this.#life.log.warn({ project, image, err }, 'cannot protect the former image from prunes');
-    });
-    replaced.set(image, pinning);
+    if (!replaced.has(image)) replaced.set(image, this.#pinNow(project, image));
+  }
+
+  /** Pins the images of a container at once, because a prune can follow its `down` without a pause. */
+  pinStopping(project: string, container: SavedContainer): void {
+    if (this.#stopping.has(container.id)) return;
+    const images = imagesUsedBy(container).map(({ id }) => id);
+    this.#stopping.set(
+      container.id,
+      images.map((image) => pinNameOf(project, image)),
+    );
+    for (const image of images) void this.#pinNow(project, image);
+  }
+
+  /** Call it when a container of the project has ended or started. */
+  noteChange(project: string, container: string): void {
+    this.#stopping.delete(container);
+    this.checkLater(project);
   }
 
   /**
@@ -125,9 +143,13 @@ export class UpdateImages {
         .join() ?? '';
     const needsTags = images !== (this.#tagged.get(project) ?? '');
     if (definition && needsTags) await keepImages(ctx, deps, definition);
+    // A container can end, or get its signal, after the engine has listed it as running.
+    const ofStopping = () => (definition ? [...this.#stopping.values()].flat() : []);
+    const earlier = ofStopping();
     const wanted = definition ? await this.#findEndangered(ctx, definition) : [];
     await Promise.all(wanted.map((image) => this.#pin(ctx, project, image)));
     const isWanted = (name: string) =>
+      [...earlier, ...ofStopping()].includes(name) ||
       [...wanted, ...(this.#replaced.get(project)?.keys() ?? [])].some(
         (id) => pinNameOf(project, id) === name,
       );
@@ -151,7 +173,9 @@ export class UpdateImages {
     const newest = staying.findLast(({ kind }) => kind === 'update');
     // The rollback of that update has told its user how to return to the newer state.
     const kept = newest && staying.slice(staying.indexOf(newest)).findLast(({ kind }) => kind === 'rollback');
-    const needed = [...(newest?.containers ?? []), ...(kept?.containers ?? [])].flatMap(imagesUsedBy);
+    const needed = [...containers, ...(newest?.containers ?? []), ...(kept?.containers ?? [])].flatMap(
+      imagesUsedBy,
+    );
     const used = new Set(running.flatMap(imagesUsedBy).map(({ id }) => id));
     const endangered = new Set(needed.map(({ id }) => id).filter((id) => !used.has(id)));
     for (const image of containers.flatMap(imagesUsedBy))
@@ -163,10 +187,20 @@ export class UpdateImages {
     return ((await this.#deps.engine.inspect(ctx, 'images', reference))?.Id ?? id) !== id;
   }
 
-  async #pin(ctx: Ctx, project: string, image: string): Promise<void> {
+  /** Never rejects: the next check repeats what has failed. */
+  #pinNow(project: string, image: string): Promise<void> {
+    return this.#pin({ ...this.#life, isUrgent: true }, project, image).catch((err: unknown) => {
+      this.#life.log.warn({ project, image, err }, 'cannot protect the former image from prunes');
+    });
+  }
+
+  #pin(ctx: Ctx, project: string, image: string): Promise<void> {
     const { clusterId: cluster, engine, paths } = this.#deps;
-    if ((await engine.inspect(ctx, 'images', image)) === null) return;
-    await startPin(ctx, { cluster, engine, paths }, pinNameOf(project, image), { image });
+    const name = pinNameOf(project, image);
+    return this.#starts.run(name, async () => {
+      if (await engine.inspect(ctx, 'images', image))
+        await startPin(ctx, { cluster, engine, paths }, name, { image });
+    });
   }
 
   async #listPins(): Promise<string[]> {

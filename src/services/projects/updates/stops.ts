@@ -30,13 +30,15 @@ export function stopOf(engine: DockerClient, definition: Definition, signal: Sig
   const { atMs, id, name, number } = signal;
   // No definition has a one-off, or a container that is only seconds old.
   const spec = definition.containers.find((one) => one.id === id)?.spec;
-  const stopSignal = signalNumber(asText(spec?.['StopSignal'])) ?? constants.signals.SIGTERM;
   const seconds = spec?.StopTimeout ?? DEFAULT_STOP_SECONDS;
   const volumes = spec ? writtenVolumesOf(engine, spec) : definition.volumes.map((one) => one.name);
-  // Managers such as Watchtower send SIGTERM to any container.
-  const isStop = [stopSignal, constants.signals.SIGTERM].includes(Number(number));
-  if (!isStop || seconds <= 0 || volumes.length === 0) return null;
+  if (!isStopSignal(spec, number) || seconds <= 0 || volumes.length === 0) return null;
   return { id, name, killAtMs: atMs + seconds * 1000, volumes };
+}
+
+/** Managers such as Watchtower send SIGTERM to any container. */
+export function isStopSignal(spec: ContainerSpec | undefined, number: string): boolean {
+  return [signalNumber(asText(spec?.['StopSignal'])), constants.signals.SIGTERM].includes(Number(number));
 }
 
 function writtenVolumesOf({ pathMounts }: DockerClient, spec: ContainerSpec): string[] {

@@ -33,7 +33,7 @@ import { EarlySnapshot } from './early-snapshot.js';
 import { UpdateImages } from './images.js';
 import { UpdateJudge } from './judge.js';
 import { NAME_PREFIX } from './snapshots.js';
-import { type Stop, stopOf } from './stops.js';
+import { isStopSignal, type Stop, stopOf } from './stops.js';
 
 /**
  * Names the image from which Compose has created a container: by its ID, or since Compose 5.4 by the digest
@@ -180,7 +180,7 @@ export class Updates {
     if (action === 'die') for (const early of watched.earlySnapshots) early.noteEnd(actorId);
     if (action === 'start') this.#onStart(watched, actorId);
     if (action === 'destroy') watched.own.delete(actorId);
-    if (action === 'die') this.#images.checkLater(name);
+    if (action === 'die' || action === 'start') this.#images.noteChange(name, actorId);
     // Only now does it have its name and its secrets.
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
     const { creations } = this.#deps.definitions;
@@ -189,14 +189,29 @@ export class Updates {
     this.#queue.add(name);
   }
 
-  #onSignal({ earlySnapshots, project, stops }: Watched, event: DockerEvent): void {
+  #onSignal(watched: Watched, event: DockerEvent): void {
+    const { earlySnapshots, project, stops } = watched;
     const { actorId: id, attributes } = event;
     const { name = '', signal: number = '' } = attributes;
+    this.#pinIfStopping(watched, id, number);
     if (number === SIGKILL) for (const early of earlySnapshots) early.noteKill(id, name);
     const stop = stopOf(this.#deps.engine, project.definition, { id, name, number, atMs: timeMsOf(event) });
     if (stop === null) return;
     stops.set(id, stop);
     for (const early of earlySnapshots) early.noteStop(stop);
+  }
+
+  /** An update has pinned the images that it replaces, and an operation pins those that it needs. */
+  #pinIfStopping(
+    { earlySnapshots, project: { definition }, unstarted }: Watched,
+    id: string,
+    signal: string,
+  ): void {
+    const container = definition.containers.find((one) => one.id === id);
+    const isUpdating = earlySnapshots.length > 0 && unstarted.size > 0;
+    if (container === undefined || isUpdating || this.#deps.engine.isStopping(id)) return;
+    if (signal === SIGKILL || isStopSignal(container.spec, signal))
+      this.#images.pinStopping(definition.project, container);
   }
 
   /** After `restart`, the project runs with its mounted files as they are now. */

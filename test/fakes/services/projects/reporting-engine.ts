@@ -20,6 +20,11 @@ export class ReportingEngine extends MemoryEngine {
     return this.#creating.has(container);
   }
 
+  /** It reports no signal for a stop, so each one that a test reports is a user's. */
+  isStopping(): boolean {
+    return false;
+  }
+
   override async create(ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
     this.#creating.add(name);
     await this.createAsUser(ctx, kind, name, spec).finally(() => this.#creating.delete(name));

@@ -128,6 +128,33 @@ describe('the former image', () => {
     await updating;
   });
 
+  it('has a pin from the stop signal on, and survives a prune between "down" and the update', async () => {
+    const { first, ofDb, shop } = await open();
+    const signal = (name: string, number: string) => {
+      const { id: actorId, spec } = shop.engine.containers.get(name)!;
+      shop.report({
+        type: 'container',
+        action: 'kill',
+        actorId,
+        attributes: { ...spec.Labels, name, signal: number },
+      });
+    };
+    signal('shop-db-1', '1');
+    signal('shop-web-1', '15');
+    await expectKept(shop, [first], [ofDb, first]);
+    signal('shop-db-1', '9');
+    await expectKept(shop, [first, ofDb], [ofDb, first]);
+    await shop.composeDown();
+    await shop.protect({ updates: '3' });
+    shop.engine.pruneAll();
+    await shop.engine.create(ctx, 'networks', 'shop_default', {});
+    shop.pull(db.image, 'first');
+    const second = shop.pull(web.image, 'second');
+    await shop.composeUp();
+    await expectKept(shop, [first], [ofDb, first, second]);
+    expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
+  });
+
   it('loses its pin with the next update, and its tag with its snapshot', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
