@@ -5,6 +5,7 @@
  */
 import { constants } from 'node:fs';
 import { type FileHandle, lstat, open, readFile, rename, statfs } from 'node:fs/promises';
+import { totalmem } from 'node:os';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { mustRun } from '../command.js';
@@ -74,10 +75,23 @@ const UNWRITTEN = { max_bytes: 64 * 2 ** 20, min_bytes: 16 * 2 ** 20, strict_lim
 const SLOW = { min_bytes: 0, max_bytes: 256 * 2 ** 10, strict_limit: 1 };
 const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 
+/** Linux keeps up to a fifth of its memory unwritten. */
+const TIGHT_BYTES = Math.max(8 * 2 ** 30, totalmem() / 4);
+
+/**
+ * True if a balloon leaves its volume so little space that unwritten data matters.
+ * @param bytes the size that the balloon is about to get
+ */
+export async function isTight(mountpoint: string, bytes?: number): Promise<boolean> {
+  const present = ((await lstat(path.join(mountpoint, BALLOON)).catch(() => null))?.blocks ?? 0) * 512;
+  const { bavail, bsize } = await statfs(mountpoint);
+  return (bytes ?? present) > 0 && bavail * bsize + present - (bytes ?? present) < TIGHT_BYTES;
+}
+
 /**
  * Limits how much unwritten data of a volume may be in memory, or lifts that limit.
  *
- * Call it after each mount, and when a volume gets its balloon or loses it. A balloon cannot take the space
+ * Call it after each mount, and when the result of `isTight` may change. A balloon cannot take the space
  * of data that is still in memory, and it waits for that data. So without a limit, another program could fill
  * the disk first. Linux before 6.2 has no such limit.
  * @param isSlow the limit is so low that it slows the writers down
@@ -85,14 +99,14 @@ const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 export async function limitUnwritten(
   ctx: Ctx,
   source: string,
-  hasBalloon: boolean,
+  isLimited: boolean,
   isSlow = false,
 ): Promise<void> {
   try {
     const settings = path.join('/sys/block', path.basename(source), 'bdi');
-    if (!hasBalloon && Number(await readFile(path.join(settings, 'strict_limit'), 'utf8')) === 0) return;
+    if (!isLimited && Number(await readFile(path.join(settings, 'strict_limit'), 'utf8')) === 0) return;
     const limits = isSlow ? SLOW : UNWRITTEN;
-    for (const [name, value] of Object.entries(hasBalloon ? limits : UNLIMITED))
+    for (const [name, value] of Object.entries(isLimited ? limits : UNLIMITED))
       await writeSetting(ctx, path.join(settings, name), String(value));
   } catch (err) {
     ctx.log.debug({ source, err }, 'cannot limit the data of a volume that is not on the disk yet');

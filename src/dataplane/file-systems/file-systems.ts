@@ -16,7 +16,14 @@ import { reportsErrno } from '../command.js';
 import { mountAt, type MountEntry, readMounts, readMountsAtOnce } from '../../lib/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint, mountPathsOf } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
-import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
+import {
+  isTight,
+  limitUnwritten,
+  makeBalloon,
+  type Measured,
+  measureSpace,
+  resizeBalloon,
+} from './balloon.js';
 import {
   type RootOwner,
   type OwnerOnHost,
@@ -215,7 +222,7 @@ function balloonRequests(
 ): Pick<FileSystems, 'resizeBalloon' | 'slowWriters' | 'suspendBalloon'> {
   /** Each suspension is a separate object, because one may end after the next has begun. */
   const suspensions = new Set<{ readonly mountpoint: string }>();
-  /** The file systems whose writers are slowed down: mountpoint -> whether it still has a balloon. */
+  /** The file systems whose writers are slowed down: mountpoint -> whether it needs a limit afterwards. */
   const slowed = new Map<string, boolean>();
   return {
     resizeBalloon: (ctx: Ctx, mountpoint: string, bytes: number): Promise<void> =>
@@ -224,24 +231,26 @@ function balloonRequests(
           throw new AppError('unavailable', 'the file system is frozen for a snapshot');
         const entry = await entryOf(mountpoint);
         if (!entry) return;
-        if (slowed.has(mountpoint)) slowed.set(mountpoint, bytes > 0);
-        else await limitUnwritten(ctx, entry.source, bytes > 0);
+        const measure = () => readVolume(mounter, mountpoint, () => isTight(mountpoint, bytes), 'balloon');
+        const isLimited = bytes > 0 && (await unlessAborted(measure(), ctx.signal));
+        if (slowed.has(mountpoint)) slowed.set(mountpoint, isLimited);
+        else await limitUnwritten(ctx, entry.source, isLimited);
         const mounted = { device: entry.source, directory: mountpoint, type: entry.type };
         if (await mounter.resizeBalloon(ctx, mounted, bytes)) return;
         const resizing = onVolume(mountpoint, () => resizeBalloon(ctx, mountpoint, bytes));
         await unlessAborted(resizing, ctx.signal);
       }),
     async slowWriters(ctx: Ctx, mountpoint: string) {
-      const limit = async (hasBalloon: boolean, isSlow: boolean) => {
+      const limit = async (isLimited: boolean, isSlow: boolean) => {
         const entry = await entryOf(mountpoint).catch(() => null);
-        if (entry) await limitUnwritten(ctx, entry.source, hasBalloon, isSlow);
+        if (entry) await limitUnwritten(ctx, entry.source, isLimited, isSlow);
       };
       slowed.set(mountpoint, true);
       await limit(true, true);
       return () => {
-        const hasBalloon = slowed.get(mountpoint) === true;
+        const isLimited = slowed.get(mountpoint) === true;
         slowed.delete(mountpoint);
-        return limit(hasBalloon, false);
+        return limit(isLimited, false);
       };
     },
     suspendBalloon: (ctx: Ctx, mountpoint: string) =>
@@ -400,7 +409,7 @@ async function mount(
     );
     return false;
   });
-  await limitUnwritten(ctx, device, hasBalloon);
+  await limitUnwritten(ctx, device, hasBalloon && (await isTight(mountpoint).catch(() => true)));
 }
 
 async function entryOf(mountpoint: string): Promise<MountEntry | null> {

@@ -4,6 +4,7 @@ import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { parseMkfsOptions } from '../../config/volume-options/mkfs-options.js';
 import type { VolumeSpec } from '../../config/volume-options/options.js';
+import { UP_TO_DISK } from '../../lib/size.js';
 import { mustSucceed, runCommand, LongCommands, longCommand, reportsErrno } from '../command.js';
 import { type Mounter, readDeviceHead } from '../mounts/mounter.js';
 
@@ -101,6 +102,9 @@ async function lacksJournal(file: string, bytes: number): Promise<boolean> {
 }
 
 const GIB = 2 ** 30;
+const GROUP_BYTES = 16 * GIB;
+/** mkfs.xfs demands a second group. */
+const LAST_GROUP_BYTES = 128 * 2 ** 20;
 
 /**
  * Returns the arguments of mkfs for a volume, without the device.
@@ -148,7 +152,11 @@ function withFeatures(options: readonly string[]): string[] {
 }
 
 /** mkfs.xfs rejects a setting that is given twice. */
-function xfsArguments({ mkfsOptions, sectorBytes, sizeBytes }: VolumeSpec): string[] {
+function xfsArguments({ autogrowBytes, mkfsOptions, sectorBytes, sizeBytes }: VolumeSpec): string[] {
+  // With the usual four groups, it could not follow its data to the largest disks (growth-limits.ts).
+  const needsLargeGroups =
+    autogrowBytes === UP_TO_DISK && sizeBytes >= GROUP_BYTES && sizeBytes < 4 * GROUP_BYTES;
+  const groupBytes = Math.min(GROUP_BYTES, sizeBytes - LAST_GROUP_BYTES);
   return [
     '-q',
     '-K',
@@ -159,6 +167,7 @@ function xfsArguments({ mkfsOptions, sectorBytes, sizeBytes }: VolumeSpec): stri
     // rmapbt takes 1 % of the space, and only serves repairs of a mounted file system.
     ...(names(mkfsOptions, 'rmapbt=') ? [] : ['-m', 'rmapbt=0']),
     ...(sizeBytes > 256 * GIB ? ['-l', 'size=128m'] : []),
+    ...(needsLargeGroups && !mkfsOptions.includes('-d') ? ['-d', `agsize=${String(groupBytes)}`] : []),
   ];
 }
 

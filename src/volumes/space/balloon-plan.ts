@@ -5,7 +5,8 @@
  * INVARIANT: after a plan is applied, all volumes together can take at most the free space of the disk minus
  * a reserve. A write reduces the free space of the volume and of the disk equally. So the plan stays valid
  * until the free space of the disk changes for another reason, even while the plugin does not run. Only the
- * trash can replace a part of the reserve (`loanFromReserve`).
+ * trash can replace a part of the reserve (`loanFromReserve`). That holds for a disk that runs low. On any
+ * other, each volume without a size limit shows what the disk has, as a directory would.
  */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import {
@@ -31,7 +32,12 @@ export interface VolumeSpace extends Pick<FileSystemSpace, 'free' | 'balloon'> {
    * What its writers will take before the balloons can change again. Only a disk with a trash measures that.
    */
   readonly urgent?: number;
+  /** Its user has chosen no size (disk-size.ts). */
+  readonly hasNoLimit?: boolean;
 }
+
+/** A disk, whose free space leaves out what its image can still get. */
+type Disk = PoolSpace & Pick<PoolDisk, 'growthBytes'>;
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -54,18 +60,29 @@ const MAX_URGENT = 0.75;
 const AHEAD_BYTES = 256 * MIB;
 /** The part of the reserve that volumes never get. */
 const UNLENT_BYTES = 32 * MIB;
+/** By this part, the free space of a disk that does not run low can change without a new plan. */
+export const DRIFT = 0.05;
 
 /**
- * Returns the free space above which no volume needs a balloon, however much space the volumes promise in
- * total. Nothing fills that much space within the seconds that a killed plugin needs to restart. For a
- * growing pool, this is the space in its image: it may leave most of it on the disk below.
+ * Returns the free space above which volumes need not share it, however much they promise in total. Nothing
+ * fills that much space within the seconds that a killed plugin needs to restart. For a growing pool, this is
+ * the space in its image: it may leave most of it on the disk below, from which no volume can take by itself.
  */
 export function enoughFreeBytes({
   sizeBytes,
   growthBytes = 0,
 }: Pick<PoolDisk, 'sizeBytes' | 'growthBytes'>): number {
-  const inTotal = Math.min(64 * GIB, Math.max(8 * GIB, sizeBytes * 0.1));
-  return Math.max(MIN_READY_BYTES, inTotal - growthBytes);
+  const inTotal = Math.min(64 * GIB, sizeBytes * 0.1);
+  return growthBytes > 0 ? Math.max(MIN_READY_BYTES, inTotal - growthBytes) : Math.max(8 * GIB, inTotal);
+}
+
+export function runsLow(disk: Disk): boolean {
+  return disk.freeBytes < enoughFreeBytes(disk);
+}
+
+/** Returns what one volume could write if the others wrote nothing. */
+export function wholeBytesOf(disk: Disk): number {
+  return disk.freeBytes + (disk.growthBytes ?? 0) - reserveOf(disk);
 }
 
 /**
@@ -96,7 +113,7 @@ export function planAround(
   isFixed: readonly boolean[],
 ): number[] {
   const fixed = volumes.filter((_, index) => isFixed[index]);
-  if (unclaimedBytes(disk, fixed) < 0) return planBalloons(disk, volumes);
+  if (!runsLow(disk) || unclaimedBytes(disk, fixed) < 0) return planBalloons(disk, volumes);
   const planned = volumes.map((volume, index) => {
     const { free, pending, growth } = volume;
     const claim = pending + Math.min(free, growth);
@@ -106,8 +123,11 @@ export function planAround(
 }
 
 /** Returns the balloon sizes in the order of the volumes. */
-export function planBalloons(disk: PoolSpace, volumes: readonly VolumeSpace[]): number[] {
-  const shares = disk.freeBytes < enoughFreeBytes(disk) ? sharesOf(disk, volumes) : [];
+export function planBalloons(disk: Disk, volumes: readonly VolumeSpace[]): number[] {
+  const whole = (wholeBytesOf(disk) - sum(volumes.map(({ pending }) => pending))) * (1 - DRIFT);
+  const shares = runsLow(disk)
+    ? sharesOf(disk, volumes)
+    : volumes.map(({ hasNoLimit }) => (hasNoLimit === true ? Math.max(0, whole) : Infinity));
   return volumes.map(({ free, balloon, growth }, index) => {
     const share = shares[index] ?? Infinity;
     if (Math.min(free + balloon, growth) <= share * (balloon > 0 ? GIVEN : 1)) return 0;

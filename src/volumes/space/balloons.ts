@@ -12,7 +12,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
+import { isNearlyFull, type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
@@ -24,8 +24,10 @@ import {
   planBalloons,
   planWithin,
   roomAfter,
+  runsLow,
   usableBytes,
   volumeSpace,
+  wholeBytesOf,
 } from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { Borrowers } from './borrowers.js';
@@ -44,9 +46,11 @@ import {
   planOf,
   roomOf,
   ROUNDS,
+  showsWholeDisk,
   urgentBytesOf,
   validMs,
 } from './disk-plan.js';
+import { growsWithDisk } from './disk-size.js';
 import { RemoteBalloons } from './remote-balloons.js';
 import { SlowedWriters } from './slowed-writers.js';
 
@@ -80,6 +84,8 @@ export class Balloons {
   #dueAt = Infinity;
   /** By disk. */
   readonly #plans = new Map<string, Plan>();
+  /** By pool: when a check has last found it full, by the monotonic clock. */
+  readonly #fullAtMs = new Map<string, number>();
   /** Volumes were mounted or unmounted since the last check. */
   #hasChanged = false;
   /** By the monotonic clock. Many mounts in a row must not each cause a measurement of all volumes. */
@@ -121,14 +127,38 @@ export class Balloons {
     if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
     const disk = await this.#disks.diskOf(activeReplica(volume).pool);
     const [space] = await this.#disks.measure([volume]);
-    const isLow = disk.freeBytes < enoughFreeBytes(disk);
-    if (space && isLow) await this.#prepareHuge(ctx, volume, disk, space);
-    const plan = this.#plans.get(disk.id);
-    // The plan does not count this volume.
-    if (plan && !isLow) this.#plans.set(disk.id, { ...plan, room: null });
-    if (isLow ? !(await this.#fitIn(ctx, volume, disk)) : (space?.balloon ?? 0) > 0)
+    if (space && runsLow(disk)) await this.#prepareHuge(ctx, volume, disk, space);
+    const fits = runsLow(disk)
+      ? await this.#fitIn(ctx, volume, disk)
+      : await this.#fitAlone(ctx, volume, disk, space ?? null);
+    if (!fits)
       await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, activeReplica(volume).pool);
     this.#schedule(this.#pauseAfter(disk));
+  }
+
+  /**
+   * For a disk that does not run low, so that the other volumes do not matter. Returns false if it needs a
+   * new plan all the same.
+   */
+  async #fitAlone(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    disk: PoolDisk,
+    space: FileSystemSpace | null,
+  ): Promise<boolean> {
+    const hasNoLimit = growsWithDisk(volume);
+    const plan = this.#plans.get(disk.id);
+    // The plan does not count this volume.
+    const wholeBytes = plan?.wholeBytes ?? (hasNoLimit ? wholeBytesOf(disk) : null);
+    if (plan) this.#plans.set(disk.id, { ...plan, room: null, wholeBytes });
+    if (!space || !hasNoLimit) return (space?.balloon ?? 0) === 0;
+    const [size = 0] = planBalloons(disk, [{ ...space, pending: 0, growth: Infinity, hasNoLimit }]);
+    if (size === space.balloon) return true;
+    const { fileSystems, paths } = this.#deps;
+    return fileSystems.resizeBalloon(withDeadline(ctx, RESIZE_MS), paths.mountpoint(volume.id), size).then(
+      () => true,
+      () => false,
+    );
   }
 
   /**
@@ -213,7 +243,7 @@ export class Balloons {
     try {
       const disk = await this.#disks.diskOf(pool);
       const { spareBytes = -1 } = roomOf(this.#plans.get(disk.id), disk) ?? {};
-      if (disk.freeBytes >= enoughFreeBytes(disk)) return;
+      if (!runsLow(disk)) return;
       // The free space does not show what volumes have gained by deleting shared data, so a plan follows
       // soon.
       if (spareBytes >= 0) this.#hasChanged = true;
@@ -230,6 +260,10 @@ export class Balloons {
   claimsFell(pool: string): void {
     const forget = async () => this.#plans.delete((await this.#deps.pools.of(pool).disk()).id);
     setTimeout(() => void forget().catch(() => false), CHANGED_MS).unref();
+  }
+
+  wasFullWithin(pool: string, ms: number): boolean {
+    return performance.now() - (this.#fullAtMs.get(pool) ?? -Infinity) < ms;
   }
 
   /** Runs the next check after `pauseMs`, or earlier if one is already scheduled. */
@@ -263,6 +297,7 @@ export class Balloons {
       // Skips a missing pool: the Status of its volumes reports it.
       const disk = await this.#disks.findDisk(pool);
       if (disk) disks.set(disk.id, { ...disk, pool });
+      if (disk && isNearlyFull(disk)) this.#fullAtMs.set(pool, performance.now());
     }
     // A disk that returns needs a new plan, which also counts its claims.
     for (const id of this.#plans.keys()) if (!disks.has(id)) this.#plans.delete(id);
@@ -283,10 +318,11 @@ export class Balloons {
     const plan = this.#plans.get(disk.id);
     if (!plan) return false;
     const isSame = Math.abs(disk.freeBytes - plan.freeBytes) < plan.toleranceBytes;
+    if (plan.hasBalloons || runsLow(disk))
+      return isSame && !hasChanged && performance.now() < plan.validUntilMs;
+    if (!showsWholeDisk(plan, disk) || (hasChanged && this.#disks.servesUnlimited())) return false;
     // Only a new plan notices that claims have fallen, because volumes have overwritten shared blocks.
-    if (!plan.hasBalloons && disk.freeBytes >= enoughFreeBytes(disk))
-      return isSame || disk.claimedBytes === undefined;
-    return isSame && !hasChanged && performance.now() < plan.validUntilMs;
+    return isSame || disk.claimedBytes === undefined;
   }
 
   #hasTrash(): boolean {

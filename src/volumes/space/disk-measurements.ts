@@ -10,6 +10,7 @@ import type { Trash } from '../trash/trash.js';
 import { volumeSpace } from './balloon-plan.js';
 import { RESIZE_MS } from './balloon-resizes.js';
 import type { MountedVolume } from './disk-plan.js';
+import { growsWithDisk } from './disk-size.js';
 import { RecentWrites } from './recent-writes.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
@@ -73,6 +74,14 @@ export class DiskMeasurements {
     return JSON.stringify(this.ownVolumes().map(describe));
   }
 
+  /** True if another host has mounted a volume of this one that has no size limit. */
+  servesUnlimited(): boolean {
+    const { node, records } = this.#deps;
+    return this.ownVolumes().some(
+      ({ volume }) => growsWithDisk(volume) && records.isAttachedElsewhere(volume.id, node),
+    );
+  }
+
   /** Returns the pool, and the others on its disk that store volumes. */
   async #poolsOn(diskId: string, pool: string): Promise<Set<string>> {
     const sharing = new Set([pool]);
@@ -110,7 +119,7 @@ export class DiskMeasurements {
   ): Promise<MountedVolume | null> {
     const { node, pools, records } = this.#deps;
     const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
-    const { name } = volume;
+    const about = { id, name: volume.name, hasNoLimit: growsWithDisk(volume) };
     if (!space && !records.isAttachedElsewhere(id, node)) {
       this.#writes.forget(id);
       return null;
@@ -127,7 +136,7 @@ export class DiskMeasurements {
       const claim = volumeSpace({ free, balloon, used: 0 }, file, sizeBytes);
       const used = idle + allocated;
       const urgent = LEAD.remote * recentBytes(used);
-      return { ...claim, id, name, used, urgent, isMountedHere: false, isReturning: false };
+      return { ...claim, ...about, used, urgent, isMountedHere: false, isReturning: false };
     }
     const claim = volumeSpace(space, file, sizeBytes);
     const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
@@ -135,7 +144,7 @@ export class DiskMeasurements {
     const free = Math.max(0, space.free - returning);
     const { used } = space;
     const urgent = LEAD.local * recentBytes(used, space.free < FULL_BYTES);
-    return { ...claim, free, id, name, used, urgent, isMountedHere: true, isReturning: returning > 0 };
+    return { ...claim, ...about, free, used, urgent, isMountedHere: true, isReturning: returning > 0 };
   }
 
   measure(volumes: readonly VolumeRecord[]): Promise<(FileSystemSpace | null)[]> {

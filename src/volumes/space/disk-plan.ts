@@ -4,13 +4,15 @@ import { few } from '../../lib/text.js';
 import type { Demand } from '../trash/demand.js';
 import {
   demandOnTrash,
-  enoughFreeBytes,
+  DRIFT,
   planAround,
   type Room,
   roomBeside,
+  runsLow,
   unclaimedBytes,
   usableBytes,
   type VolumeSpace,
+  wholeBytesOf,
 } from './balloon-plan.js';
 import type { Borrower } from './borrowers.js';
 
@@ -28,7 +30,10 @@ export interface Plan {
   readonly freeBytes: number;
   /** Smaller changes of the free space need no new plan. */
   readonly toleranceBytes: number;
+  /** Its volumes have balloons because it runs low, or did so. */
   readonly hasBalloons: boolean;
+  /** What its volumes without a size limit were fitted to (`wholeBytesOf`); null if none is mounted. */
+  readonly wholeBytes: number | null;
   /** The sum of `VolumeSpace.urgent`. */
   readonly urgentBytes: number;
   /**
@@ -108,7 +113,7 @@ export function changesOf(
   const growing = changes.filter(({ size, balloon }) => size > balloon);
   // On a completely full disk, the changed metadata gets no space, and the volume would become read-only.
   const possible = Math.floor(disk.rootFreeBytes / GROWTH_BYTES);
-  const canWait = unclaimedBytes(disk, volumes) >= 0;
+  const canWait = !runsLow(disk) || unclaimedBytes(disk, volumes) >= 0;
   const early = growing.filter(({ isReturning }, index) => index >= possible || (isReturning && canWait));
   if (early.length === 0) return changes;
   for (const { id } of early) stuck.add(id);
@@ -150,7 +155,7 @@ export function planOf(
   isComplete: boolean,
 ): Omit<Plan, 'sinceMs' | 'validUntilMs' | 'claims'> {
   // An image that is ahead of its writers needs no more plans than its whole disk would.
-  const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
+  const growthBytes = runsLow(disk) ? 0 : (disk.growthBytes ?? 0);
   // A volume gets more space after it has used a part of its share.
   const smallestShare =
     Math.max(0, disk.freeBytes + growthBytes - reserveOf(disk)) / Math.max(1, volumes.length);
@@ -162,7 +167,8 @@ export function planOf(
     watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
     freeBytes: disk.freeBytes,
     toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
-    hasBalloons: volumes.some(({ balloon }) => balloon > 0),
+    hasBalloons: volumes.some(({ balloon, hasNoLimit }) => balloon > 0 && (runsLow(disk) || !hasNoLimit)),
+    wholeBytes: volumes.some(({ hasNoLimit }) => hasNoLimit) ? wholeBytesOf(disk) : null,
     isComplete,
     room: isComplete ? roomBeside(disk, volumes) : null,
   };
@@ -175,6 +181,13 @@ export function planOf(
 export function canReuseClaims({ claims, toleranceBytes }: Plan, disk: PoolDisk, nowMs: number): boolean {
   const isSame = Math.abs(disk.rootFreeBytes - claims.rootFreeBytes) < toleranceBytes;
   return isSame && nowMs - claims.atMs < REUSE_CLAIMS_MS;
+}
+
+/** True if the volumes without a size limit still show about what a disk has that does not run low. */
+export function showsWholeDisk({ isComplete, validUntilMs, wholeBytes }: Plan, disk: PoolDisk): boolean {
+  if (wholeBytes === null) return true;
+  const isSame = Math.abs(wholeBytesOf(disk) - wholeBytes) < wholeBytes * DRIFT;
+  return isSame && (isComplete || performance.now() < validUntilMs);
 }
 
 /** How long a plan is valid while the free space of the disk stays the same. */

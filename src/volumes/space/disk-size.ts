@@ -7,10 +7,13 @@ import { UNKNOWN_BYTES } from '../../dataplane/pools/pool-space.js';
 import { UP_TO_DISK } from '../../lib/size.js';
 
 const GIB = 2 ** 30;
-/** An xfs can grow to 256 times its first size, so this one can follow any disk up to `MAX_BYTES`. */
-const MIN_BYTES = 64 * GIB;
+/**
+ * `df` counts a balloon as used, so a volume that is much larger than its disk would look full. But an xfs
+ * can grow only to 1,024 of its groups (mkfs.ts), and this one can follow any disk up to `MAX_BYTES`.
+ */
+const MIN_BYTES = 16 * GIB;
 /** A pool on ext4 cannot store a file of 16 TiB. */
-const MAX_BYTES = 16 * 1024 * GIB - GIB;
+const MAX_BYTES = (16 * 1024 - 128) * GIB;
 
 /** A thick volume would take the whole disk from the others, so it grows only when it is nearly full. */
 export function growsWithDisk(volume: Pick<VolumeSpec, 'autogrowBytes' | 'provision'>): boolean {

@@ -65,7 +65,7 @@ describe.skipIf(whyNoConda !== null)('a project', () => {
     );
     expect(await shop.run('cat /var/lib/openebs-originals/shop_db-*/rows')).toBe('monday');
     expect(await shop.run('docker openebs volume ls; docker openebs snapshot ls shop_db')).not.toContain(
-      '64 GiB',
+      'GiB',
     );
   });
 

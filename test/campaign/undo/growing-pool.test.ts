@@ -117,6 +117,30 @@ test('when the disk below fills, writes fail with "no space" in the containers, 
   }
 });
 
+test('on a small disk, df shows each volume without a limit the space that it can get', async () => {
+  const host = await startCrashHost({ name: 'small', bootScript: withCli() });
+  onTestFinished(() => host.close());
+  await host.shellOk(`cd /var/lib; truncate -s 12G small.img; mkfs.ext4 -q small.img; mkdir small
+    mount -o loop small.img small; fallocate -l 3G small/images; install -d -m 700 small/pool`);
+  await openebsOk(host, 'pool create instant --directory /var/lib/small/pool');
+  const names = ['one', 'two', 'three'];
+  for (const name of names) {
+    await createVolume(host, name, { pool: 'instant', autogrow: 'disk', fs: 'xfs' });
+    await startIdle(host, name, name);
+    await inside(host, name, 'dd if=/dev/zero of=/data/rows bs=1M count=300 conv=fsync');
+  }
+  const dfOf = async (name: string) => {
+    const [, , , kib = '', percent = ''] = (await inside(host, name, 'df -k /data | tail -1')).split(/ +/);
+    return { mib: Math.floor(Number(kib) / 1024), percent: Number.parseInt(percent) };
+  };
+  for (const name of names) expect((await dfOf(name)).percent, name).toBeLessThan(80);
+  const { mib } = await dfOf('one');
+  await inside(host, 'one', `dd if=/dev/zero of=/data/peak bs=1M count=${String(mib - 1024)} conv=fsync`);
+  await waitFor('the others show less', async () => (await dfOf('two')).mib < 2048);
+  await inside(host, 'one', 'rm /data/peak; sync /data');
+  await waitFor('they show the space again', async () => (await dfOf('two')).percent < 80);
+});
+
 test('killed in each step of a growth, the pool has one size again, and grows on', async () => {
   const host = await startHost('killed');
   await openebsOk(host, 'pool create instant');

@@ -81,7 +81,7 @@ it.each<[string, VolumeRecord, Partial<Use>, number, number | null]>([
   ['ignores a small change of the disk', onDisk, {}, 101 * GIB, null],
   ['stays on a smaller disk', onDisk, {}, 20 * GIB, null],
   ['stays while Ceph reports no size', onDisk, {}, UNKNOWN_BYTES, null],
-  ['fits into a file of ext4', onDisk, {}, 2 ** 45, 2 ** 44 - GIB],
+  ['fits into a file of ext4', onDisk, {}, 2 ** 45, 2 ** 44 - 128 * GIB],
   ['grows beyond a disk that compresses', onDisk, { free: GIB }, 100 * GIB, 150 * GIB],
   ['does not take the whole disk if it is thick', { ...onDisk, provision: 'thick' }, {}, 500 * GIB, null],
 ])('a volume with autogrow=disk %s', (_what, record, use, diskBytes, expected) => {

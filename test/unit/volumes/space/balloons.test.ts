@@ -7,6 +7,7 @@ import type { Pool } from '../../../../src/dataplane/pools/pool.js';
 import type { Pools } from '../../../../src/dataplane/pools/pools.js';
 import type { PoolDisk } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
+import { UP_TO_DISK } from '../../../../src/lib/size.js';
 import { Balloons } from '../../../../src/volumes/space/balloons.js';
 import type { TargetRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -19,6 +20,7 @@ const GIB = 2 ** 30;
 /** A volume with a file system. */
 interface Volume {
   sizeBytes: number;
+  hasNoLimit?: boolean;
   /** How long its balloon needs for a change of more than 100 GiB. */
   slowMs?: number;
   /** How long each change of its balloon waits for a busy disk. */
@@ -95,6 +97,7 @@ const allocatedBy = ({ used, deleted, lost }: Volume) => used + deleted + lost;
 const freeIn = ({ sizeBytes, used, balloon }: Volume) => sizeBytes - used - balloon;
 const recordOf = (id: string): VolumeRecord => ({
   ...readyVolumeWith({ node: 'host', sizeBytes: volumes.get(id)?.sizeBytes ?? 0 }),
+  ...(volumes.get(id)?.hasNoLimit && { autogrowBytes: UP_TO_DISK }),
   id,
   name: id,
 });
@@ -203,6 +206,66 @@ function start(node: string): Balloons {
 }
 
 const promised = () => [...volumes.values()].reduce((sum, volume) => sum + freeIn(volume), 0);
+
+describe('a volume without a size limit', () => {
+  const putUnlimited = (id: string, node: string) =>
+    Object.assign(put(id, node), { sizeBytes: 20 * GIB, hasNoLimit: true });
+  /** Returns its free space as a part of what the disk can give. */
+  const shownPart = (volume: Volume) => freeIn(volume) / (disk().freeBytes - GIB);
+  const expectTrue = (volume: Volume) => {
+    expect(shownPart(volume)).toBeLessThanOrEqual(1);
+    expect(shownPart(volume)).toBeGreaterThan(0.6);
+  };
+
+  it('shows the free space of its disk from its mount on, and follows other programs', async () => {
+    otherData = 4 * GIB;
+    const balloons = start('host');
+    balloons.start({ ...ctx, signal: stopping.signal });
+    const [one, other, sized] = [
+      putUnlimited('one', 'host'),
+      putUnlimited('other', 'host'),
+      put('sized', 'host'),
+    ];
+    for (const id of volumes.keys()) await balloons.mounted(ctx, recordOf(id));
+    [one, other].forEach(expectTrue);
+    for (const gib of [6, 8, 11, 2, 0]) {
+      otherData = gib * GIB;
+      await vi.advanceTimersByTimeAsync(2000);
+      [one, other].forEach(expectTrue);
+      expect(sized.balloon).toBe(0);
+    }
+  });
+
+  it('shares a disk that runs low, and gets all of it back', async () => {
+    const [one, other] = [putUnlimited('one', 'host'), putUnlimited('other', 'host')];
+    start('host').start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(2000);
+    otherData = 15 * GIB;
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(promised()).toBeLessThanOrEqual(4 * GIB);
+    otherData = 5 * GIB;
+    await vi.advanceTimersByTimeAsync(2000);
+    [one, other].forEach(expectTrue);
+  });
+
+  it('shows it on another host too', async () => {
+    otherData = 8 * GIB;
+    const volume = putUnlimited('one', 'other');
+    start('host').start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(2000);
+    await start('other').mounted(ctx, recordOf('one'));
+    expectTrue(volume);
+  });
+
+  it('causes no measurement while nothing changes', async () => {
+    putUnlimited('one', 'host');
+    start('host').start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(60_000);
+    measured = 0;
+    await vi.advanceTimersByTimeAsync(600_000);
+    expect(measured).toBe(0);
+  });
+});
 
 describe('a disk with a trash', () => {
   const RESERVE = GIB;
