@@ -3,6 +3,7 @@ import type { VolumeRouteDeps } from '../admin/routes/volumes.js';
 import type { Ctx } from '../context.js';
 import { takeOverFromLostHosts } from '../operations/lost-hosts.js';
 import type { OperationKind } from '../operations/operation.js';
+import { remountKind, Remounts } from '../operations/remount.js';
 import { beginResize, resizeKind } from '../operations/resize.js';
 import { startRunner } from '../operations/runner.js';
 import { serveSuspensions } from '../operations/suspension/operation-containers.js';
@@ -28,7 +29,7 @@ export function startOperations(
 ): RunningOperations {
   const { events, node, operations, records, state, work } = core;
   const resizing = { ...core, upkeep: volumes.upkeep };
-  const kinds = [resizeKind(resizing), ...kindsOfServices];
+  const kinds = [resizeKind(resizing), remountKind(core), ...kindsOfServices];
   void host.jobs.removeLeftovers(ctx);
   const suspensions = startSuspensions(ctx, core);
   startRunner(ctx, {
@@ -43,6 +44,7 @@ export function startOperations(
     kinds,
     converge: (caller, name) => work.lockAndConverge(caller, name),
   });
+  void new Remounts(core).follow(ctx);
   return {
     suspensions,
     resize: (volume, size) => beginResize(ctx, resizing, volume, size),

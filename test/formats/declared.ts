@@ -5,6 +5,7 @@ import { Format } from '../../src/lib/formats/format.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { isObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
+import { remountKind } from '../../src/operations/remount.js';
 import { resizeKind } from '../../src/operations/resize.js';
 import type { Core } from '../../src/services/core.js';
 import { parseConfig } from '../../src/config/config.js';
@@ -70,7 +71,7 @@ export async function findKinds(): Promise<Map<string, OperationKind>> {
   const ended = { ...ctx, signal: AbortSignal.abort() };
   const core = await createCore();
   const apis = new Map<ServicePlugin, unknown>();
-  const kinds: OperationKind[] = [resizeKind(anything as never)];
+  const kinds: OperationKind[] = [resizeKind(anything as never), remountKind(anything as never)];
   for (const plugin of await loadPlugins()) {
     const started = plugin.start(ended, core, (other) => apis.get(other) as never);
     apis.set(plugin, started.api);

@@ -146,7 +146,7 @@ describe('full and read-only pools', () => {
     },
   );
 
-  test('an ext4 volume that became read-only in a completely full pool reports an error, and a new container can write to it when the pool has space again', async () => {
+  test('an ext4 volume that became read-only in a completely full pool reports an error, and its container can write again when the pool has space', async () => {
     await createVolume(host, 'thin', { size: '2G' });
     await startIdle(host, 'writer', 'thin');
     await inside(
@@ -169,6 +169,9 @@ describe('full and read-only pools', () => {
     });
     expect(error).toMatch(/full|read-only/);
     await host.shellOk('rm /var/lib/openebs/pools/default/filler');
+    await waitFor('the container writes again', () => inside(host, 'writer', `${rewrite}; echo done`), {
+      ignoreErrors: true,
+    });
     await host.ok('rm', '-f', 'writer');
     expect(await runOn(host, 'thin', 'sha256sum -c /data/sums; echo ok > /data/ok')).toBe('/data/kept: OK');
     await host.shellOk(`e2fsck -fn ${await waitUntilDetached('thin')}`);

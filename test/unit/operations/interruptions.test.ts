@@ -16,6 +16,7 @@ import { startServices } from '../../../src/app/services.js';
 import { keys } from '../../../src/cluster/state/keys.js';
 import { records } from '../../../src/cluster/state/records.js';
 import { hasCode } from '../../../src/errors.js';
+import { remountKind } from '../../../src/operations/remount.js';
 import { beginResize, resizeKind } from '../../../src/operations/resize.js';
 import { loadServices, loadPlugins } from '../../../src/services/list.js';
 import type { FakeContainer } from '../../fakes/memory-engine.js';
@@ -34,7 +35,18 @@ const resize: Row = {
   },
 };
 
-const rows = [resize];
+const remount: Row = {
+  kind: 'remount',
+  async prepare() {
+    const cluster = await UndoCluster.start();
+    await cluster.create('one', 'db', 'data');
+    const request = { subject: 'db', volumes: ['db'], node: 'one', parameters: {} };
+    const begin = () => cluster.on('one', (one) => one.operations.begin(ctx, remountKind(one), request));
+    return sceneOf(cluster, { node: 'one', complete: ['data'], begin });
+  },
+};
+
+const rows = [resize, remount];
 for (const { name } of await loadServices()) {
   const file = join(import.meta.dirname, '../services', name, 'interruptions.ts');
   if (existsSync(file)) rows.push(...((await import(file)) as { rows: Row[] }).rows);
@@ -240,6 +252,8 @@ it('has a row for each kind of operation', async () => {
   const parts = anythingWith({ host: anythingWith({ paths }), volumes: anythingWith({ deps }) });
   const stopped = { ...ctx, signal: AbortSignal.abort() };
   const { kinds } = startServices(stopped, buildCore(parts as CoreParts), await loadPlugins());
-  const names = [resizeKind(anything as never), ...kinds].map(({ name }) => name);
+  const names = [resizeKind(anything as never), remountKind(anything as never), ...kinds].map(
+    ({ name }) => name,
+  );
   expect([...new Set(rows.map(({ kind }) => kind))].toSorted()).toEqual(names.toSorted());
 });

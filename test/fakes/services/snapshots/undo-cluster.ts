@@ -7,6 +7,7 @@ import { vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
+import { remountKind } from '../../../../src/operations/remount.js';
 import { resizeKind } from '../../../../src/operations/resize.js';
 import { serveSuspensions } from '../../../../src/operations/suspension/operation-containers.js';
 import { serveVolumeUsers, type VolumeUsers } from '../../../../src/operations/volume-users.js';
@@ -71,7 +72,7 @@ export class UndoCluster extends SnapshotCluster {
     serveSuspensions(life, link, parts.suspensions);
     const undo = startUndo(life, parts, snapshots);
     this.#undos.set(node, { ...undo, link, users, populator: new HostPopulator({ ...parts, replicas }) });
-    return [resizeKind(parts), kind, ...undo.kinds];
+    return [resizeKind(parts), remountKind(parts), kind, ...undo.kinds];
   }
 
   /** Reads the record of a volume from shared state. */
