@@ -36,6 +36,8 @@ use IO::Handle;
 use Tgt;
 
 my $SOCKET = '/run/tgtd';
+# What libiscsi offers. With tgtd's 8 KiB, each larger write would wait for a round trip, and then be sent in many pieces.
+my $SEGMENT_BYTES = 262_144;
 my $BACKING_DIR = '/pool';
 # Built from space.c, writer.c and portal.c.
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(space writer portal);
@@ -140,6 +142,7 @@ sub start {
     my $done = eval {
         my $tgt = $self->{tgt};
         $tgt->call('new', 'target', text => "targetname=$spec->{iqn}");
+        $tgt->call('update', 'target', text => "$_=$SEGMENT_BYTES") for qw(MaxRecvDataSegmentLength MaxXmitDataSegmentLength FirstBurstLength);
         $tgt->call('new', 'device', lun => 1, text => "path=$file,bstype=rdwr");
         $tgt->call('update', 'device', lun => 1,
             text => "vendor_id=OPENEBS,product_id=VSM,scsi_sn=$spec->{volume},thin_provisioning=1");
