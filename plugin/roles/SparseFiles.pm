@@ -1,11 +1,11 @@
-# Runs in the job of an import (src/services/imports/directories.ts). rsync reads all holes of a file, which can take hours. So this
-# copies and compares the contents of files with large holes, and leaves all else to rsync.
+# Runs in the job of an import (src/services/imports/directories.ts). rsync reads all holes of a file, which can take hours, and writes
+# all of a file of which one page has changed. So this handles the contents of such large files, and leaves all else to rsync.
 package SparseFiles;
 use strict;
 use warnings;
 use Fcntl qw(O_CREAT O_NOFOLLOW O_NONBLOCK O_RDONLY O_RDWR SEEK_SET);
 
-my $MIN_HOLE_BYTES = 64 * 2**20;
+my $LARGE_BYTES = 64 * 2**20;
 my $CHUNK_BYTES = 2**20;
 my ($SEEK_DATA, $SEEK_HOLE) = (3, 4);
 my $VANISHED = 24;
@@ -16,7 +16,7 @@ my $ENXIO = 6;
 sub run {
     my ($action, $since, @command) = @_;
     my ($from, $to) = splice @command, -2;
-    my @files = find_sparse($from);
+    my @files = grep { $_->{is_sparse} || $action eq 'copy' && has_older_copy($to, $_) } find_large($from);
     if (@files) {
         my ($start) = grep { $command[$_] eq 'rsync' } keys @command;
         my $job = { from => $from, to => $to, since => $since, rsync => [@command[$start .. $#command]] };
@@ -32,19 +32,25 @@ sub run {
 }
 
 # A file with several names stays with rsync, which links them.
-sub find_sparse {
+sub find_large {
     my ($top) = @_;
     local $/ = "\0";
-    open my $handle, '-|', 'find', $top, qw(-ignore_readdir_race -type f -links 1 -size), "+${MIN_HOLE_BYTES}c", '-printf', '%s %b %T@ %P\0'
+    open my $handle, '-|', 'find', $top, qw(-ignore_readdir_race -type f -links 1 -size), "+${LARGE_BYTES}c", '-printf', '%s %b %T@ %P\0'
         or die "cannot run find: $!\n";
     chomp(my @lines = readline $handle);
-    close $handle or warn "cannot search all of $top for sparse files\n";
+    close $handle or warn "cannot search all of $top for large files\n";
     my @files;
     for my $line (@lines) {
         my ($size, $blocks, $time, $name) = split / /, $line, 4;
-        push @files, { name => $name, size => $size, time => $time } if $size - 512 * $blocks >= $MIN_HOLE_BYTES;
+        push @files, { name => $name, size => $size, time => $time, is_sparse => $size - 512 * $blocks >= $LARGE_BYTES };
     }
     return @files;
+}
+
+sub has_older_copy {
+    my ($top, $file) = @_;
+    my $time = (lstat "$top$file->{name}")[9];
+    return defined $time && -f _ && $time != int $file->{time};
 }
 
 sub copy_all {
@@ -146,10 +152,12 @@ sub for_each_difference {
     while (my @starts = sort { $a <=> $b } map { find_next($_, $offset, $SEEK_DATA) // () } $source, $copy) {
         $offset = 0 + $starts[0];
         my ($end) = reverse sort { $a <=> $b } map { find_next($_, $offset, $SEEK_HOLE) // $offset } $source, $copy;
-        my $length = $end - $offset < $CHUNK_BYTES ? $end - $offset : $CHUNK_BYTES;
-        my ($wanted, $found) = map { read_at($_, $offset, $length) } $source, $copy;
-        return 0 if $wanted ne $found && !$handle->($offset, $wanted);
-        $offset += $length;
+        while ($offset < $end) {
+            my $length = $end - $offset < $CHUNK_BYTES ? $end - $offset : $CHUNK_BYTES;
+            my ($wanted, $found) = (read_at($source, $offset, $length), read_at($copy, $offset, $length));
+            return 0 if $wanted ne $found && !$handle->($offset, $wanted);
+            $offset += $length;
+        }
     }
     return 1;
 }

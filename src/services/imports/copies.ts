@@ -126,18 +126,24 @@ export class Copies {
   }
 
   /**
-   * Makes sure that the copy has each byte of an original that no container uses.
-   * @param changedSince from `verifyWhileInUse`. Older files are not read again unless something differs
+   * Copies and reads again what has changed since `verifyWhileInUse`, in an original that no container uses
+   * any more. That relies on the clock, so `catchUp` must follow.
    */
-  async verify(ctx: Ctx, source: Measured, changedSince: number | undefined): Promise<void> {
+  async verifyChanges(ctx: Ctx, source: Measured, changedSince: number): Promise<void> {
     const { directory } = source;
-    const isEqual =
-      changedSince !== undefined &&
-      (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
-    if (!isEqual) await this.#makeEqual(ctx, source, directory);
+    const hasChanged = (pair: CopyPair) => this.#directories.hasChanged(ctx, pair, changedSince);
+    if (!(await this.#withBoth(ctx, source, directory, hasChanged))) return;
+    await this.update(ctx, source);
+    if ((await this.#findDifference(ctx, source, directory, { changedSince })) === null) return;
+    await this.verify(ctx, source);
   }
 
-  /** Copies what was written since `verify`, from the original that is set aside. */
+  /** Makes sure that the copy has each byte of an original that no container uses. */
+  verify(ctx: Ctx, source: Measured): Promise<void> {
+    return this.#makeEqual(ctx, source, source.directory);
+  }
+
+  /** Compares the sizes, times and attributes of all files, also if the original is set aside by now. */
   async catchUp(ctx: Ctx, source: Measured): Promise<void> {
     const from = keptDirectoryOf(source);
     if ((await this.#findDifference(ctx, source, from, 'times')) === null) return;

@@ -70,8 +70,8 @@ export interface DirectoryPair {
 export type Equality = 'times' | 'contents';
 
 /**
- * With `changedSince`, all files count by their times, and those by their bytes that have changed in either
- * directory since then. It is in milliseconds since 1970.
+ * With `changedSince`, only the files count that have changed in either directory since then, and by their
+ * bytes. It is in milliseconds since 1970.
  */
 export type Comparison = Equality | { readonly changedSince: number };
 
@@ -85,7 +85,7 @@ export interface Series {
   readonly volumes?: readonly string[];
   /** The directory of any local volume, if they set such directories aside. No container may use `read`. */
   readonly renamed?: string | undefined;
-  /** Containers are stopped meanwhile. */
+  /** It gets a full share of the processor, because it is short, or containers are stopped meanwhile. */
   readonly isUrgent?: boolean;
 }
 
@@ -110,6 +110,8 @@ export interface Directories {
   copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
   compare(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<string | null>;
+  /** True if anything in either directory has changed since this time. Much faster than a comparison. */
+  hasChanged(ctx: Ctx, pair: CopyPair, sinceMs: number): Promise<boolean>;
   /** Writes the cached changes of its file system to the disk. */
   flush(ctx: Ctx, directory: string): Promise<void>;
   /** Creates a directory that only root can enter, unless it exists. Its parent must exist. */
@@ -194,13 +196,13 @@ const PUT_BACK = `${EXISTS}
     rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
-/**
- * Lists the files that have changed on either side, and runs the rest of the arguments once for all, and once
- * for them.
- */
+/** Lists the files that have changed on either side, and runs the rest of the arguments for them. */
 const CHANGED = `since=$1; shift
   for side in "$from" "$to"; do find "$side" -type f -newerct "@$since" -printf '%P\\0' || exit; done >/tmp/changed-$$
-  "$@" && exec "$@" --checksum --from0 --files-from=/tmp/changed-$$ --ignore-missing-args`;
+  exec "$@" --checksum --from0 --files-from=/tmp/changed-$$ --ignore-missing-args`;
+/** Each change of a file or of its name sets this time, in the file or in its directory. */
+const ANY_CHANGE = `look() { find "$1" -newerct "@$2" -printf 'changed\\n' -quit || echo unknown; }
+  look "$2" "$1" & look "$3" "$1"; wait`;
 const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n "s,^$from/,,p" | sort -u`;
 /** Uses the type of the file system instead of the device number, which can change with each boot. */
 const IDENTITY = `"$(stat -f -c %t "$from") $(stat -c %i-%.9W "$from") $(${MOUNTS} | cksum)"`;
@@ -322,6 +324,17 @@ export class JobDirectories implements Directories {
     });
     if (end.code !== 0 && end.code !== VANISHED) throw failure(`cannot compare ${pair.from.directory}`, end);
     return differing[0] ?? (end.code === VANISHED ? '.' : null);
+  }
+
+  async hasChanged(ctx: Ctx, pair: CopyPair, sinceMs: number): Promise<boolean> {
+    const lines: string[] = [];
+    const end = await this.#runIfSame(ctx, pair.from, {
+      command: ['sh', '-c', ANY_CHANGE, 'import', (sinceMs / 1000).toFixed(3)],
+      mounts: mountsOf(pair, true),
+      capabilities: READING,
+      onLine: (line) => lines.push(line),
+    });
+    return end.code !== 0 || lines.length > 0;
   }
 
   async flush(ctx: Ctx, directory: string): Promise<void> {

@@ -165,8 +165,13 @@ class Import {
       await forEachConcurrently(sources, AT_ONCE, (source) => this.#originals.prepare(ctx, source));
       const hasStoppedAny = await this.#suspendUsers(ctx);
       await forEachConcurrently(sources, AT_ONCE, async (source) => {
-        if (wasInUse || hasStoppedAny) await this.#copies.update(ctx, source);
-        await this.#copies.verify(ctx, source, changedSince);
+        if (changedSince === undefined) {
+          if (hasStoppedAny) await this.#copies.update(ctx, source);
+          return this.#copies.verify(ctx, source);
+        }
+        await this.#copies.verifyChanges(ctx, source, changedSince);
+        // For the others, `setAside` does that.
+        if (!isReplaced(source)) await this.#copies.catchUp(ctx, source);
       });
     });
   }
@@ -323,7 +328,8 @@ class Import {
   /** Calls `read` for one source after the other. Its jobs share one container. */
   #readEach(ctx: Ctx, read: (source: Source) => Promise<void>): Promise<void> {
     const { sources } = this.#plan;
-    return this.#directories.inSeries(ctx, { read: sources.map(({ directory }) => directory) }, async () => {
+    const series = { read: sources.map(({ directory }) => directory), isUrgent: true };
+    return this.#directories.inSeries(ctx, series, async () => {
       for (const source of sources) await read(source);
     });
   }

@@ -84,6 +84,8 @@ async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[]): Promise<
     command: [...PERL, String(MAX_FILES), DATABASE_FILE, ...mounts.map(({ target }) => target)],
     mounts,
     capabilities: ['DAC_OVERRIDE'],
+    // It is short, and a command waits for it.
+    isUrgent: true,
     onLine: (line) => lines.push(line),
   });
   if (code !== 0)

@@ -103,6 +103,7 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       expect(await directories.compare(ctx, pair, { changedSince })).toBeNull();
       host.changeUnnoticed(from);
       await directories.flush(ctx, from);
+      expect(await directories.hasChanged(ctx, pair, changedSince)).toBe(true);
       expect(await directories.compare(ctx, pair, { changedSince })).not.toBeNull();
     });
 

@@ -10,11 +10,15 @@ import { guardSharingJobs } from '../../../../src/dataplane/user-files/guarded-j
 import { type CopyPair, JobDirectories } from '../../../../src/services/imports/directories.js';
 import { createLog } from '../../../../src/log.js';
 import { createFakeDirectories, type DirectoryWorld } from '../../../fakes/services/imports/directories.js';
+import { sleep } from '../../../support/exec.js';
 import { BUILD_MS, buildImage, createImageJobs } from '../../../support/image-jobs.js';
 import { run } from '../../../support/real-pools.js';
 import { describeDirectories, type DirectoriesUnderTest } from './directories-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
+
+/** The kernel stamps files with a clock that lags a little. */
+const CLOCK_LAG_MS = 100;
 
 function startFake(): DirectoriesUnderTest {
   const world: DirectoryWorld = {
@@ -94,6 +98,15 @@ function startReal(wrap = (jobs: SharingJobs) => jobs, onStart?: () => void): Di
       return fs.existsSync(fileIn(directory)) ? fs.readFileSync(fileIn(directory), 'utf8') : '';
     },
   };
+}
+
+/** Makes files in an origin with a script, and copies them. */
+async function startWithFiles(script: string): Promise<{ host: DirectoriesUnderTest; pair: CopyPair }> {
+  const host = startReal();
+  const pair = await prepareCopy(host);
+  run('sh', '-ec', `cd ${pair.from.directory}; ${script}`);
+  await host.directories.copy(ctx, pair, 'times', () => undefined);
+  return { host, pair };
 }
 
 /** Returns an origin with one file, and the place of its copy. */
@@ -209,6 +222,38 @@ describe('with real programs', () => {
     expect(stateOf(copied)).toEqual(stateOf(file));
     expect(await host.directories.compare(ctx, pair, { changedSince: 0 })).toBeNull();
     expect([fs.statSync(copied).blocks < 1000, fs.readdirSync(outside)]).toEqual([true, []]);
+  });
+
+  it('notices each kind of change since a time, in either directory', async () => {
+    const { host, pair } = await startWithFiles('mkdir -p a/b; echo rows >a/b/file');
+    const changes = [
+      'echo more >>a/b/file',
+      'chmod 600 a/b/file',
+      'ln a/b/file link',
+      'mv a/b a/c; touch -d 2020-01-01 a',
+      'rm link',
+      `touch ${pair.to}/a`,
+    ];
+    for (const change of changes) {
+      await sleep(CLOCK_LAG_MS);
+      const sinceMs = Date.now() - CLOCK_LAG_MS / 2;
+      expect(await host.directories.hasChanged(ctx, pair, sinceMs), change).toBe(false);
+      run('sh', '-ec', `cd ${pair.from.directory}; ${change}`);
+      expect(await host.directories.hasChanged(ctx, pair, sinceMs), change).toBe(true);
+    }
+  });
+
+  it('writes only what has changed into the copy of a large file', async () => {
+    const { host, pair } = await startWithFiles('yes | head -c 70M >table; touch -d 2020-01-01 table');
+    const [file, copied] = [`${pair.from.directory}/table`, `${pair.to}/table`];
+    const { ino } = fs.statSync(copied);
+    for (const change of ['echo rows | dd of=$0 bs=1M seek=33 conv=notrunc', 'truncate -s 65M $0']) {
+      run('sh', '-ec', `${change}; touch -d "@$(stat -c %s $0)" $0`, file);
+      await host.directories.copy(ctx, pair, 'times', () => undefined);
+      run('cmp', file, copied);
+      expect(await host.directories.compare(ctx, pair, 'times')).toBeNull();
+      expect(fs.statSync(copied).ino).toBe(ino);
+    }
   });
 
   it('takes an origin with other mounts below it for another directory', async () => {

@@ -82,6 +82,7 @@ export function createFakeDirectories(
         else copies.set(idOf(pair), readOrigin(pair));
       }),
     compare: (ctx, pair, equality) => job('compare', ctx, () => (differs(pair, equality) ? 'file' : null)),
+    hasChanged: (ctx, pair) => job('compare', ctx, () => differs(pair, 'contents')),
     flush: (ctx, directory) => job('flush', ctx, () => void read(directory)),
     create: (ctx, directory) =>
       job('create', ctx, () => void directories.set(directory, directories.get(directory) ?? '')),
