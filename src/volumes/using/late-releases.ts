@@ -1,9 +1,10 @@
 /**
  * Keeps a volume mounted between the creation of a container and its start. If the image has the volume's
  * path, Docker mounts the volume to copy the image's files, unmounts it, and mounts it again for the start.
+ * It does the same for each secret or config that Compose copies into the container.
  *
  * INVARIANTS
- * - Only that first unmount waits. Docker logs an event for each mount of a container, but none for the copy.
+ * - Only these unmounts wait. Docker logs no event for the first mount, and the others precede the start.
  * - Whoever needs the volume ends the wait: a removal, an operation, or another host.
  * - Nothing is saved, so a restart of the plugin releases the volume too.
  */
@@ -38,8 +39,10 @@ const DOCKER_MOUNT_ID = /^[0-9a-f]{64}$/;
 /** Tells the mounts of Docker's copies from those of containers, and releases their volumes later. */
 export class LateReleases {
   readonly #deps: LateReleasesDeps;
-  /** By volume name: the ID of its last mount, until Docker logs an event for one. */
+  /** By volume name: the ID of its last mount, until an event shows that a container has run with it. */
   readonly #withoutEvent = new Map<string, string>();
+  /** The ID of a container that has not started yet -> the names of the volumes that it has mounted. */
+  readonly #created = new Map<string, Set<string>>();
   /** By volume ID. */
   readonly #waits = new Map<string, Wait>();
   #lastCallMs = 0;
@@ -49,9 +52,23 @@ export class LateReleases {
   }
 
   onEvent(item: StreamItem): void {
-    if (item.kind === 'dropout') this.#withoutEvent.clear();
-    else if (item.event.type === 'volume' && item.event.action === 'mount')
-      this.#withoutEvent.delete(item.event.actorId);
+    if (item.kind === 'dropout') {
+      this.#withoutEvent.clear();
+      this.#created.clear();
+      return;
+    }
+    const { action, actorId, attributes, type } = item.event;
+    if (type === 'container') this.#onContainerEvent(action, actorId);
+    if (type !== 'volume' || action !== 'mount') return;
+    const mounted = this.#created.get(attributes['container'] ?? '');
+    if (mounted) mounted.add(actorId);
+    else this.#withoutEvent.delete(actorId);
+  }
+
+  #onContainerEvent(action: string, id: string): void {
+    if (action === 'create') this.#created.set(id, new Set());
+    if (action === 'start') for (const name of this.#created.get(id) ?? []) this.#withoutEvent.delete(name);
+    if (action === 'start' || action === 'destroy') this.#created.delete(id);
   }
 
   /** Call it before a mount is answered. */

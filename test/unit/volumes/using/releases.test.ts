@@ -107,6 +107,23 @@ describe('the mount for the copy of an image', () => {
     expect(await status()).toMatchObject({ attachedTo: '' });
   });
 
+  it('stays while Compose copies secrets into the container', async () => {
+    const mount = async () => {
+      await plugin.service.mount(ctx, 'db', container);
+      plugin.upkeep.onEvent(eventOf('volume', 'mount', { container: 'db' }));
+    };
+    plugin.upkeep.onEvent(eventOf('container', 'create'));
+    for (let secret = 0; secret < 2; secret += 1) {
+      await mount();
+      await plugin.service.unmount(ctx, 'db', container);
+    }
+    await mount();
+    expect(steps()).not.toContain('unmount');
+    plugin.upkeep.onEvent(eventOf('container', 'start'));
+    await plugin.service.unmount(ctx, 'db', container);
+    expect(await status()).toMatchObject({ attachedTo: '' });
+  });
+
   it('is released if no container starts', async () => {
     expect(await status()).toMatchObject({ mountsHere: 0, attachedTo: 'node-a' });
     await eventually(async () => {
