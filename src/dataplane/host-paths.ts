@@ -162,6 +162,8 @@ export async function findLinkProblem(
   paths: Pick<HostPaths, 'view' | 'state'>,
   directory: string,
 ): Promise<string | null> {
+  const seen = paths.view(directory);
+  if ((await realpath(seen).catch(() => null)) === seen) return null;
   const parts = directory.split('/').slice(1);
   for (let count = 1; count <= parts.length; count += 1) {
     const upTo = `/${parts.slice(0, count).join('/')}`;

@@ -3,9 +3,10 @@
  * has started the plugin. This is for the plugin's own set-up, which cannot wait for the engine. It follows
  * each link, so a path that a container can change goes through dataplane/user-files/ instead.
  */
-import { opendir, readFile, readlink } from 'node:fs/promises';
+import { opendir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { unlessMissing } from './files.js';
+import { readKernelFile } from './kernel-files.js';
 
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
@@ -18,7 +19,7 @@ const MAX_NAMES = 256;
  * /proc is not mounted.
  */
 export async function findParentProcess(view: View): Promise<string | null> {
-  const status = await unlessMissing(readFile(view('/proc/self/status'), 'utf8'));
+  const status = await unlessMissing(readKernelFile(view('/proc/self/status')));
   return status === null ? null : view(`/proc/${/^PPid:\s*(\d+)/m.exec(status)?.[1] ?? '1'}`);
 }
 

@@ -3,8 +3,8 @@
  * namespace.
  */
 import { readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import path from 'node:path';
+import { readKernelFile } from './kernel-files.js';
 import { reusingLast } from './reusing-last.js';
 
 /** One line of /proc/self/mountinfo (proc(5)). */
@@ -30,7 +30,7 @@ const parseOwnMounts = reusingLast(parseMountInfo);
 
 /** Returns the mounts that this process sees, in the order in which they were mounted. */
 export async function readMounts(): Promise<readonly MountEntry[]> {
-  return parseOwnMounts(await readFile('/proc/self/mountinfo', 'utf8'));
+  return parseOwnMounts(await readKernelFile('/proc/self/mountinfo'));
 }
 
 /** Like `readMounts`, for work that no other work of this process may delay. It waits for no disk. */

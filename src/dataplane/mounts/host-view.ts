@@ -12,10 +12,12 @@
  */
 import { readdir, readFile, realpath } from 'node:fs/promises';
 import path from 'node:path';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { exists } from '../../lib/files.js';
 import { findParentProcess, resolveLinks } from '../../lib/host-root.js';
+import { readKernelFile } from '../../lib/kernel-files.js';
 import { reusingLast } from '../../lib/reusing-last.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
@@ -183,7 +185,8 @@ export class HostView implements HostMounts {
 
   /** A comparison that runs already may have missed the last mount, so callers share the next one. */
   #compareSoon(): Promise<void> {
-    this.#queued ??= this.#running.then(() => {
+    this.#queued ??= this.#running.then(async () => {
+      await yieldToEventLoop();
       this.#queued = null;
       const comparison = this.#compare();
       this.#running = comparison.catch(() => undefined);
@@ -282,7 +285,7 @@ async function findHostProcess({ parent }: Directories): Promise<string> {
 
 /** Falls back to init, as `findHostProcess` does, but needs only one call. */
 async function readHostTree({ parent, treeOf }: Directories): Promise<MountTree> {
-  const read = (process: string) => readFile(path.join(process, 'mountinfo'), 'utf8');
+  const read = (process: string) => readKernelFile(path.join(process, 'mountinfo'));
   return treeOf(await read(parent).catch(() => read(path.join(path.dirname(parent), '1'))));
 }
 

@@ -1,24 +1,27 @@
 /**
  * Finds volumes among the mounts of the host's processes. It imports no package, because the boot uses it.
  */
-import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { findParentProcess } from '../../lib/host-root.js';
+import { readKernelFile } from '../../lib/kernel-files.js';
 import { type MountEntry, parseMountInfo } from '../../lib/mount-info.js';
+import { reusingLast } from '../../lib/reusing-last.js';
 import { DATA_DIRECTORY } from './mountpoints.js';
 
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
 
+const parseHostMounts = reusingLast(parseMountInfo);
+
 /** Returns the mounts from which containers get theirs. There are none outside of a managed plugin. */
-export async function readHostMounts(view: View): Promise<MountEntry[]> {
+export async function readHostMounts(view: View): Promise<readonly MountEntry[]> {
   const parent = await findParentProcess(view);
-  return parent === null ? [] : parseMountInfo(await readFile(path.join(parent, 'mountinfo'), 'utf8'));
+  return parent === null ? [] : parseHostMounts(await readKernelFile(path.join(parent, 'mountinfo')));
 }
 
 /** Returns null if the host has no such process any more. */
 export function readMountsOfProcess(view: View, pid: number): Promise<MountEntry[] | null> {
-  return readFile(view(`/proc/${String(pid)}/mountinfo`), 'utf8').then(parseMountInfo, () => null);
+  return readKernelFile(view(`/proc/${String(pid)}/mountinfo`)).then(parseMountInfo, () => null);
 }
 
 /** True for a mount of the directory that a volume gives to containers, also if its device is dead. */

@@ -139,12 +139,17 @@ export async function checkPool(paths: HostPaths, pool: string): Promise<void> {
  * Checks that the directory of a pool exists, and returns its space.
  * @throws `unavailable` if it is missing or unusable
  */
-export async function requireDirectory(paths: HostPaths, pool: string): Promise<PoolSpace> {
+export function requireDirectory(paths: HostPaths, pool: string): Promise<PoolSpace> {
+  return readDirectory(paths, pool, () => diskOf(paths, pool));
+}
+
+/** Like `requireDirectory`, with other work in place of the measurement. That must fail if it is missing. */
+export async function readDirectory<T>(paths: HostPaths, pool: string, read: () => Promise<T>): Promise<T> {
   const directory = paths.pool(pool);
   await paths.awaitMounts(directory);
   const linkProblem = await onPool(pool, () => findLinkProblem(paths, directory));
   if (linkProblem !== null) throw new AppError('unavailable', `pool ${pool} cannot be used: ${linkProblem}`);
-  return diskOf(paths, pool).catch((reason: unknown) => {
+  return read().catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code === 'ENOENT') {
       // Not `not_found`: the volume driver would report that the volume does not exist.
       const text = `pool ${pool} does not exist: ${directory} is missing on this host; create it, or mount its disk there`;

@@ -19,7 +19,7 @@ import { VOLUME_ID } from '../../volume-id.js';
 import { FORGET, LostDataError } from '../pool.js';
 import { parseMovedName, parseTrashName, poolMarker, volumeOfSnapshots } from './layout.js';
 import { type PoolPaths, probePool } from './pool-probe.js';
-import { onPool, poolError, readFromPool, requireDirectory } from './pool-directory.js';
+import { onPool, poolError, readFromPool, readDirectory } from './pool-directory.js';
 
 /**
  * Which disk a pool is on: that of the state directory, one that is mounted at `pools`, or one that is
@@ -77,11 +77,8 @@ async function inspect(paths: PoolPaths, pool: string): Promise<PoolFacts> {
   // The host must not remember a disk that hides files in use, or it would refuse the pool after that disk is
   // unmounted.
   await paths.rejectCovered?.(pool);
-  await requireDirectory(paths, pool);
   const read = () => Promise.all([findDisk(paths, pool), readId(paths.view(poolMarker(paths, pool)))]);
-  const [disk, markedId] = await onPool(pool, read).catch((reason: unknown) => {
-    throw poolError(reason, pool);
-  });
+  const [disk, markedId] = await readDirectory(paths, pool, () => onPool(pool, read));
   return { disk, markedId, knownId: await readKnownId(paths, pool) };
 }
 

@@ -8,10 +8,11 @@
  */
 import type { BigIntStats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
+import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
 import { syncPath, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
-import { type HostFile, locateOnHost } from '../../../../lib/host-root.js';
+import { findHostRoot, type HostFile, locateOnHost } from '../../../../lib/host-root.js';
 import { onDisk } from '../../../../lib/on-disk.js';
 import { runCommand } from '../../../command.js';
 import { makeDirectory } from '../../../directories.js';
@@ -36,13 +37,32 @@ export interface ImageFile extends HostFile {
  * @throws `unavailable` if its disk does not answer
  */
 export function findPoolImage(paths: HostPaths, source: PoolSource): Promise<ImageFile> {
-  return onDisk(`the disk with the image of pool ${source.pool}`, async () => {
+  return onDisk(diskOfImage(source), async () => {
     const file = await locateOnHost(paths.view, sourceFile(paths, source));
     const found = await unlessMissing(lstat(file.inPlugin, { bigint: true }));
-    const identity =
-      found && `${deviceNumbers(found.dev).join(':')} ${String(BigInt.asUintN(64, found.ino))}`;
-    return { ...file, identity, birth: found === null ? '' : birthOf(found) };
+    return { ...file, identity: found && identityOf(found), birth: found === null ? '' : birthOf(found) };
   });
+}
+
+/**
+ * True if the path of an image leads to the file with this identity. Each check of a volume asks, so it first
+ * tries one call, which is enough unless the path has links.
+ * @throws as `findPoolImage`
+ */
+export async function isAtItsPath(paths: HostPaths, source: PoolSource, identity: string): Promise<boolean> {
+  const file = path.join(await findHostRoot(paths.view), sourceFile(paths, source));
+  const found = await onDisk(diskOfImage(source), () => lstat(file, { bigint: true }).catch(() => null));
+  return (
+    (found && identityOf(found)) === identity || (await findPoolImage(paths, source)).identity === identity
+  );
+}
+
+function diskOfImage({ pool }: PoolSource): string {
+  return `the disk with the image of pool ${pool}`;
+}
+
+function identityOf({ dev, ino }: BigIntStats): string {
+  return `${deviceNumbers(dev).join(':')} ${String(BigInt.asUintN(64, ino))}`;
 }
 
 /**

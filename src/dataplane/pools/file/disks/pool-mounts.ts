@@ -22,6 +22,7 @@ import { findDevice } from './device.js';
 import {
   findPoolImage,
   identifyLoopFile,
+  isAtItsPath,
   isImageDevice,
   movedImageError,
   noteImage,
@@ -181,8 +182,8 @@ export class PoolMounts {
   async #findDeviceOfMovedImage(source: PoolSource): Promise<string | null> {
     const { paths } = this;
     const { pool } = source;
-    const { identity } = await findPoolImage(paths, source);
-    if (identity !== null && identity === this.#mountedFiles.get(pool)) return null;
+    const known = this.#mountedFiles.get(pool) ?? null;
+    if (known !== null && (await isAtItsPath(paths, source, known))) return null;
     // A false alarm would be an outage, so all facts are read again.
     await paths.awaitMounts(paths.pool(pool));
     const device = this.deviceAt(pool) ?? '';
