@@ -50,6 +50,9 @@ function registratorSettingList(): string {
 const TUNING =
   /^(NODE_ID|ACCESS|MEMBER_GRACE|MAX_VOLUMES|TARGET_ADDRESS|VSM_IDLE|SCHEDULER_FAILURE|REGISTRY_AT_STOP|BACKUP_MAX_HOLD|\w+_TIMEOUT|(EVENTS|STATE_BACKUP)_\w+)$/;
 
+/** The page says this once for all settings that name a file. */
+const FILE_RULE = ': a path on the host below /var/lib';
+
 function optionsOf<Config>({ config }: PolicyDefinition<Config>) {
   const schema = z.toJSONSchema(config, { io: 'input' }) as {
     properties: Record<string, { default: string | boolean; description?: string }>;
@@ -149,7 +152,9 @@ export async function tables(): Promise<Readonly<Record<string, string>>> {
   const settingsOf = (isTuning: boolean) =>
     env
       .filter(({ name }) => TUNING.test(name) === isTuning)
-      .map(({ name, value, description }) => item(name, description, value))
+      .map(({ name, value, description }) =>
+        item(name, name.endsWith('_FILE') ? description.replace(FILE_RULE, '') : description, value),
+      )
       .join('\n');
   const json = describeJson(commands);
   return {
