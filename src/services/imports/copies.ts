@@ -4,7 +4,6 @@ import { reserveOf } from '../../dataplane/pools/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
-import { sleep } from '../../lib/sleep.js';
 import { forShell, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Population } from '../../operations/populating/populator.js';
@@ -12,7 +11,7 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/front.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
-import type { Comparison, CopyPair, Directories, Equality, Series } from './directories.js';
+import { type Comparison, type CopyPair, type Directories, type Equality, markTime, type Series } from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
 
@@ -20,7 +19,6 @@ export const IMPORT = 'import';
 
 /** Leaves room for a suffix in the name of a volume. */
 const MAX_PREFIX_LENGTH = 200;
-const CLOCK_LAG_MS = 100;
 /** This many sources are handled at once where each mostly waits, for Docker or for a disk. */
 export const AT_ONCE = 4;
 
@@ -112,12 +110,9 @@ export class Copies {
 
   /** Copies each file again whose content differs, and returns the time from which a change counts as new. */
   async verifyWhileInUse(ctx: Ctx, sources: readonly Measured[]): Promise<number> {
-    // The kernel stamps files with a clock that lags a little. And the first copy must not count as a change.
-    await sleep(CLOCK_LAG_MS, ctx.signal);
-    const changedSince = Date.now() - CLOCK_LAG_MS / 2;
+    const changedSince = await markTime(ctx);
     await this.inSeries(ctx, sources, 'in use', async () => {
       for (const source of sources) {
-        // After a flush, the next write through a mapping changes the time of its file again.
         await this.#directories.flush(ctx, source.directory);
         await this.#copy(ctx, source, source.directory, 'contents');
       }

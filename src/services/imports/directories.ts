@@ -16,6 +16,7 @@ import {
 } from '../../dataplane/jobs/jobs.js';
 import type { HostDisk } from '../../dataplane/user-files/disk.js';
 import { AppError, isTemporary } from '../../errors.js';
+import { sleep } from '../../lib/sleep.js';
 import { plain } from '../../lib/text.js';
 import { hidingPlaceOf, makeHidingPlace, renameDirectory } from './renames.js';
 
@@ -75,6 +76,15 @@ export type Equality = 'times' | 'contents';
  */
 export type Comparison = Equality | { readonly changedSince: number };
 
+const CLOCK_LAG_MS = 100;
+
+/** Returns a value for `changedSince` that is after all earlier changes, and before all later ones. */
+export async function markTime(ctx: Ctx): Promise<number> {
+  // The kernel stamps files with a clock that lags a little.
+  await sleep(CLOCK_LAG_MS, ctx.signal);
+  return Date.now() - CLOCK_LAG_MS / 2;
+}
+
 /** What a series of calls will use. */
 export interface Series {
   /** The directories that they read, at their present paths. */
@@ -112,8 +122,12 @@ export interface Directories {
   compare(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<string | null>;
   /** True if anything in either directory has changed since this time. Much faster than a comparison. */
   hasChanged(ctx: Ctx, pair: CopyPair, sinceMs: number): Promise<boolean>;
-  /** Writes the cached changes of its file system to the disk. */
-  flush(ctx: Ctx, directory: string): Promise<void>;
+  /**
+   * Writes the cached changes of its file system to the disk. Afterwards, the next write through a mapping
+   * changes the time of its file again.
+   * @param isVolume `directory` is the name of a volume
+   */
+  flush(ctx: Ctx, directory: string, isVolume?: boolean): Promise<void>;
   /** Creates a directory that only root can enter, unless it exists. Its parent must exist. */
   create(ctx: Ctx, directory: string): Promise<void>;
   /** Deletes a directory with its files. It follows no link in it, and enters no other file system. */
@@ -337,10 +351,10 @@ export class JobDirectories implements Directories {
     return end.code !== 0 || lines.length > 0;
   }
 
-  async flush(ctx: Ctx, directory: string): Promise<void> {
+  async flush(ctx: Ctx, directory: string, isVolume = false): Promise<void> {
     const end = await this.#run(ctx, {
       command: ['sh', '-c', 'sync --file-system "$from"'],
-      mounts: [{ source: directory, target: '/from', isReadOnly: true }],
+      mounts: [{ source: directory, target: '/from', isReadOnly: true, ...(isVolume && { isVolume }) }],
       capabilities: ['DAC_OVERRIDE'],
     });
     if (end.code !== 0) throw failure(`cannot write ${directory} to its disk`, end);

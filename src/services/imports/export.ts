@@ -22,7 +22,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { few, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Core } from '../core.js';
-import type { CopyPair, Directories } from './directories.js';
+import { type CopyPair, type Directories, markTime } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
 import { inspectUsers, RecreatedUsers, replacedAmong, saveAll } from './users.js';
 
@@ -70,15 +70,24 @@ export class Export {
     const users = (await this.#findUsers(ctx, { rejectsOthers: true })).map(saveContainer);
     for (const name of this.#names()) await this.#core.pathMounts.rejectMountsBelow(name);
     await rejectExcess(ctx, this.#core.engine, replacedAmong(users, this.#names()));
-    for (const one of this.#plan.conversions) await this.#copy(ctx, await this.#pairOf(ctx, one), 'times');
+    await this.#forEachPair(ctx, 'in use', (pair) => this.#copy(ctx, pair, 'times'));
   }
 
+  /** Reads all files while the containers still run, and after their stop only those that have changed since. */
   async compare(ctx: Ctx): Promise<void> {
+    const changedSince = await markTime(ctx);
+    await this.#forEachPair(ctx, 'in use', async (pair) => {
+      await this.#directories.flush(ctx, pair.from.directory, true);
+      await this.#copy(ctx, pair, 'contents');
+    });
     await this.#users.suspend(ctx, saveAll(await this.#findUsers(ctx, { rejectsOthers: true })));
     await this.#users.keepFiles(ctx, this.#names());
     // From here on, no program of the host can write to a volume.
     await this.#operation.containers.unmountPaths(ctx, this.#names());
-    await this.#whileStopped(ctx, (pair) => this.#makeEqual(ctx, pair));
+    await this.#forEachPair(ctx, 'stopped', async (pair) => {
+      await this.#copy(ctx, pair, 'times');
+      if ((await this.#directories.compare(ctx, pair, { changedSince })) !== null) await this.#makeEqual(ctx, pair);
+    });
   }
 
   /** This is the point of no return. Afterwards the copies are final. */
@@ -89,7 +98,7 @@ export class Export {
     await this.#users.suspend(ctx, users, danger);
     await this.#users.remove(ctx, users, this.#names());
     // Somebody may have started a container since the comparison.
-    await this.#whileStopped(ctx, async (pair) => {
+    await this.#forEachPair(ctx, 'stopped', async (pair) => {
       if ((await this.#directories.compare(ctx, pair, 'times')) !== null) await this.#makeEqual(ctx, pair);
       await this.#directories.flush(ctx, pair.to);
     });
@@ -169,12 +178,12 @@ export class Export {
   }
 
   /** Calls `work` for each volume and its copy. Its jobs share one container. */
-  async #whileStopped(ctx: Ctx, work: (pair: CopyPair) => Promise<void>): Promise<void> {
+  async #forEachPair(ctx: Ctx, stage: 'in use' | 'stopped', work: (pair: CopyPair) => Promise<void>): Promise<void> {
     const pairs: CopyPair[] = [];
     for (const one of this.#plan.conversions) pairs.push(await this.#pairOf(ctx, one));
     if (pairs.length === 0) return;
     const volumes = pairs.map(({ from }) => from.directory);
-    const series = { read: [], written: pairs.map(({ to }) => to), volumes, isUrgent: true };
+    const series = { read: [], written: pairs.map(({ to }) => to), volumes, isUrgent: stage === 'stopped' };
     await this.#directories.inSeries(ctx, series, async () => {
       for (const pair of pairs) await work(pair);
     });

@@ -99,9 +99,22 @@ it('stops no container for the first copy, and flushes each copy before it remov
   await steps.run(COPY);
   expect(host.engine.directories.get('/srv/shop/db.from-openebs-op')).toBe('db');
   expect(host.running()).toEqual(['app']);
+  await steps.run(COMPARE);
+  host.calls.length = 0;
   await steps.run();
   const switching = host.calls.filter((call) => ['flush', 'release', 'rename'].includes(call));
   expect(switching.join(' ')).toBe('flush flush flush flush release rename rename');
+});
+
+it('flushes each volume and reads all of it before it stops a container', async () => {
+  await steps.run(COPY);
+  host.write('db', 'DB');
+  host.calls.length = 0;
+  let seen: unknown;
+  const copy = () => host.engine.directories.get('/srv/shop/db.from-openebs-op');
+  host.before('stop app', () => (seen = [host.calls.filter((call) => call !== 'create').join(' '), copy()]));
+  await steps.run(COMPARE);
+  expect(seen).toEqual(['flush copy '.repeat(4).trim(), 'DB']);
 });
 
 it('lets no prune take a copy', async () => {
@@ -144,7 +157,7 @@ it('takes the volumes from their paths before the last copy, so that no program 
     if (job === 'copy') bound.push(host.engine.bound.size);
   };
   await steps.run(COMPARE);
-  expect(bound).toEqual([0, 0, 0, 0]);
+  expect(bound.slice(VOLUMES.length)).toEqual([0, 0, 0, 0]);
 });
 
 it('keeps both the volume and files that somebody has put in place of a guard', async () => {
@@ -223,6 +236,7 @@ describe('the undo', () => {
   });
 
   it.each(['flush', 'rename'])('keeps the copies once the containers are gone, at %s', async (failing) => {
+    await steps.run(COMPARE);
     host.afterJob = (job) => {
       if (job === failing) throw new AppError('internal', 'the disk has failed');
     };
