@@ -11,7 +11,14 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/front.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
-import { type Comparison, type CopyPair, type Directories, type Equality, markTime, type Series } from './directories.js';
+import {
+  type Comparison,
+  type CopyPair,
+  type Directories,
+  type Equality,
+  markTime,
+  type Series,
+} from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
 

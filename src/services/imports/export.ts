@@ -73,7 +73,7 @@ export class Export {
     await this.#forEachPair(ctx, 'in use', (pair) => this.#copy(ctx, pair, 'times'));
   }
 
-  /** Reads all files while the containers still run, and after their stop only those that have changed since. */
+  /** Reads all files while the containers still run, and after their stop only the changed ones. */
   async compare(ctx: Ctx): Promise<void> {
     const changedSince = await markTime(ctx);
     await this.#forEachPair(ctx, 'in use', async (pair) => {
@@ -86,7 +86,8 @@ export class Export {
     await this.#operation.containers.unmountPaths(ctx, this.#names());
     await this.#forEachPair(ctx, 'stopped', async (pair) => {
       await this.#copy(ctx, pair, 'times');
-      if ((await this.#directories.compare(ctx, pair, { changedSince })) !== null) await this.#makeEqual(ctx, pair);
+      if ((await this.#directories.compare(ctx, pair, { changedSince })) !== null)
+        await this.#makeEqual(ctx, pair);
     });
   }
 
@@ -178,7 +179,11 @@ export class Export {
   }
 
   /** Calls `work` for each volume and its copy. Its jobs share one container. */
-  async #forEachPair(ctx: Ctx, stage: 'in use' | 'stopped', work: (pair: CopyPair) => Promise<void>): Promise<void> {
+  async #forEachPair(
+    ctx: Ctx,
+    stage: 'in use' | 'stopped',
+    work: (pair: CopyPair) => Promise<void>,
+  ): Promise<void> {
     const pairs: CopyPair[] = [];
     for (const one of this.#plan.conversions) pairs.push(await this.#pairOf(ctx, one));
     if (pairs.length === 0) return;

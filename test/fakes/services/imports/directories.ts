@@ -83,7 +83,10 @@ export function createFakeDirectories(
       }),
     compare: (ctx, pair, equality) => job('compare', ctx, () => (differs(pair, equality) ? 'file' : null)),
     hasChanged: (ctx, pair) => job('compare', ctx, () => differs(pair, 'contents')),
-    flush: (ctx, directory, isVolume) => job('flush', ctx, () => void (isVolume ? '' : read(directory))),
+    flush: (ctx, directory, isVolume) =>
+      job('flush', ctx, () => {
+        if (isVolume !== true) read(directory);
+      }),
     create: (ctx, directory) =>
       job('create', ctx, () => void directories.set(directory, directories.get(directory) ?? '')),
     discard: (ctx, directory) => job('discard', ctx, () => void directories.delete(directory)),
