@@ -60,6 +60,7 @@ export async function writeBuffered(host: LabHost, container: string, file: stri
   const mib = sized(300, 4);
   // Beside other tests, it would wait for the disks of all their hosts.
   const sync = isShort ? 'true' : 'sync';
-  const script = `rm -f ${file}; ${sync}; dd if=/dev/zero of=${file} bs=1M count=${String(mib)} conv=fsync 2>/dev/null`;
+  await inside(host, container, `rm -f ${file}; ${sync}`);
+  const script = `dd if=/dev/zero of=${file} bs=1M count=${String(mib)} conv=fsync 2>/dev/null`;
   return mib / ((await timedMs(() => inside(host, container, script))) / 1000);
 }

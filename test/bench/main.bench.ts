@@ -190,12 +190,16 @@ test('measures reads and writes over iSCSI', async () => {
   await writeFile(host, 'fio');
   await startYardstick();
   for (const job of JOBS) await compareWithQemu(job);
-  // The root of the container is a plain directory of the host.
-  const plain = await writeBuffered(host, 'fio', '/buffered');
-  atLeast('buffered writes by iSCSI, 300 MiB and fsync', await writeBuffered(host, 'fio', '/data/buffered'), {
-    goal: plain / 4,
+  const [ours, plain]: [number[], number[]] = [[], []];
+  for (let round = 0; round < sized(5, 1); round += 1) {
+    // The root of the container is a plain directory of the host.
+    plain.push(await writeBuffered(host, 'fio', '/buffered'));
+    ours.push(await writeBuffered(host, 'fio', '/data/buffered'));
+  }
+  atLeast('buffered writes by iSCSI, 300 MiB and fsync', median(ours), {
+    goal: median(plain) / 4,
     unit: 'MiB/s',
-    yardstick: `a quarter of a plain directory (${plain.toFixed(0)})`,
+    yardstick: `a quarter of a plain directory (${median(plain).toFixed(0)})`,
   });
   await host.ok('rm', '-f', 'fio');
 });

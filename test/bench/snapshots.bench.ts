@@ -37,29 +37,40 @@ afterAll(async () => {
   report('snapshots');
 });
 
+interface BackupTimes {
+  readonly firstMs: number;
+  readonly fixedMs: number;
+}
+
+function rateOf(rounds: readonly BackupTimes[]): number {
+  const shortest = (which: keyof BackupTimes) => Math.min(...rounds.map((one) => one[which]));
+  return (BULK_MIB * 1000) / Math.max(1, shortest('firstMs') - shortest('fixedMs'));
+}
+
 /**
  * Compares the rate for `BULK_MIB` of new files in a directory with that of plain restic. Each is without its
- * fixed cost: the time of a second backup, which finds no change.
+ * fixed cost: the time of a second backup, which finds no change. A delay of either time would distort their
+ * difference, so the shortest ones of all rounds count.
  */
 async function reportBackup(figure: string, words: string, directory: string): Promise<void> {
-  const rateOf = async (backup: () => Promise<unknown>) => {
-    const [firstMs, fixedMs] = [await timedMs(backup), await timedMs(backup)];
-    return (BULK_MIB * 1000) / Math.max(1, firstMs - fixedMs);
-  };
+  const timeTwice = async (backup: () => Promise<unknown>) => ({
+    firstMs: await timedMs(backup),
+    fixedMs: await timedMs(backup),
+  });
   // Direct writes keep the files out of the page cache, which a snapshot could not use.
   const write = `dd if=/dev/urandom of=${directory}/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
-  const [own, plain]: [number[], number[]] = [[], []];
-  for (let round = 0; round < sized(3, 1); round += 1) {
+  const [own, plain]: [BackupTimes[], BackupTimes[]] = [[], []];
+  for (let round = 0; round < sized(4, 1); round += 1) {
     await host.shellOk(`for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`);
-    own.push(await rateOf(() => backUp(host, words)));
+    own.push(await timeTwice(() => backUp(host, words)));
     await repository.run(`rm -rf /var/lib/plain; restic -r /var/lib/plain init
       for file in ${directory}/*; do dd if=$file iflag=nocache count=0; done`);
-    plain.push(await rateOf(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`)));
+    plain.push(await timeTwice(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`)));
   }
-  atLeast(figure, median(own), {
+  atLeast(figure, rateOf(own), {
     unit: 'MiB/s',
-    goal: 0.9 * median(plain),
-    yardstick: `90 % of plain restic (${median(plain).toFixed(0)} MiB/s)`,
+    goal: 0.9 * rateOf(plain),
+    yardstick: `90 % of plain restic (${rateOf(plain).toFixed(0)} MiB/s)`,
   });
 }
 
