@@ -7,8 +7,9 @@ import { PRUNE_ALL } from '../../support/prunes.js';
 import { updatesOf } from '../../support/updates.js';
 
 const VERSIONS = 2;
-/** The first replica ends at once, and the other one takes 4 s. */
-const program = 'mkdir /data/$$VERSION || pause=4; trap "sleep $${pause:-0}; exit" TERM; sleep 100000 & wait';
+/** While `slow` exists, only the first replica that gets its signal ends. */
+const program = `trap 'mkdir /data/slow/first || while [ -d /data/slow ]; do sleep 0.1; done; exit' TERM
+  sleep 100000 & wait`;
 
 it('undoes an update after "down" and a prune, with all replicas', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
@@ -28,18 +29,22 @@ it('undoes an update after "down" and a prune, with all replicas', async ({ skip
   await shop.run(
     'docker compose up -d; docker openebs project protect --yes --convert ./data -o backup=none',
   );
-  const pins = () => host.ok('ps', '--quiet', '--filter', 'name=openebs-undo-');
+  const pins = (filter = 'status=running') =>
+    host.ok('ps', '--quiet', '--filter', 'name=openebs-undo-', '--filter', filter);
 
   for (let version = 1; version <= VERSIONS; version += 1) {
     const images = await shop.run("docker image inspect --format '{{.Id}}' web db");
-    await shop.run(`docker compose down && ${PRUNE_ALL}`);
+    const pruning = shop.run(`mkdir data/slow; docker compose down --timeout 200 && ${PRUNE_ALL}`);
+    await waitFor('the definition has lost a replica', async () => {
+      const { containers } = JSON.parse(await shop.run('cat /var/lib/openebs/projects/shop/definition.json'));
+      return containers.length === 2;
+    });
+    for (const image of images.split('\n'))
+      await waitFor('the image has a pin', async () => (await pins(`ancestor=${image}`)) !== '');
+    await shop.run('rm -r data/slow');
+    await pruning;
     const kept = await shop.run('docker images --quiet --no-trunc');
-    expect
-      .soft(
-        images.split('\n').filter((id) => !kept.includes(id)),
-        'the lost images',
-      )
-      .toEqual([]);
+    expect(kept.split('\n')).toEqual(expect.arrayContaining(images.split('\n')));
     await build(version);
     await shop.run('docker compose up -d');
     expect(await updatesOf(host, 'shop')).toHaveLength(version);
@@ -50,14 +55,6 @@ it('undoes an update after "down" and a prune, with all replicas', async ({ skip
   );
   expect(versions.split('\n')).toEqual(Array.from({ length: 3 }, () => String(VERSIONS - 1)));
 
-  // Without a slow container, the prune follows the stop signal within a fraction of a second.
-  const pinsOfDb = async () =>
-    host.ok('ps', '--quiet', '--filter', 'name=openebs-undo-', '--filter', 'ancestor=db');
-  for (let round = 1; round <= 5; round += 1) {
-    await waitFor('the image of a running container has no pin', async () => (await pinsOfDb()) === '');
-    await shop.run(`docker compose down db && ${PRUNE_ALL}; docker compose up -d db`);
-  }
-
-  await shop.run('docker openebs project unprotect --yes');
+  await shop.run('docker openebs project protect --yes -o updates=none');
   await waitFor('the pins are gone', async () => (await pins()) === '');
 });
