@@ -3,10 +3,14 @@ import { isLargeLoss } from '../../lib/sharp-drops.js';
 import { roundSize } from '../../lib/size.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { count } from '../../lib/text.js';
-import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
+import { about, type Finding, note, wrong } from '../../lib/finding.js';
+import { advice, command } from '../../lib/remedy.js';
+import { type BackupPlan, lostSchedulesOf } from './backup-plan.js';
 import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
-import { type BackupProblem, bySeverity, problemsOf } from './problems.js';
-import { knownDefault, type BackupDefaultRecord, type CachedRecords } from './records.js';
+import { bySeverity } from './findings.js';
+import { backupProblemsOf, proofProblemsOf } from './problems.js';
+import { knownDefault, type CachedRecords } from './records.js';
+import { volumeSubject } from './subject.js';
 import {
   backupFields,
   type BackupFields,
@@ -19,14 +23,22 @@ import {
 export interface BackupHealth extends BackupSummary {
   readonly plan: BackupPlan;
   /** The most serious one is first. */
-  readonly problems: readonly BackupProblem[];
+  readonly problems: readonly Finding[];
 }
 
 /** Never throws: a damaged default must not prevent Docker from listing volumes. */
 export function backupHealthOf(records: CachedRecords, volume: VolumeRecord): BackupHealth {
-  const defaults = knownDefault(records);
-  const plan = backupPlanOf(volume, defaults);
-  return { ...summaryOf(volume), plan, problems: problemsOfVolume(volume, plan, defaults) };
+  const subject = volumeSubject(records, volume);
+  const problems = [
+    ...backupProblemsOf(subject, Date.now()),
+    ...proofProblemsOf(subject, Date.now()),
+    ...ownProblemsOf(records, volume),
+  ];
+  return {
+    ...summaryOf(volume),
+    plan: subject.plan,
+    problems: volume.status === 'ready' ? problems.toSorted(bySeverity) : [],
+  };
 }
 
 /** Returns the health of each volume that has backups or should have them, by volume name. */
@@ -87,28 +99,31 @@ function describeDrops(drops: readonly SizeDrop[]): string {
   return shown.map(describeDrop).join('. Also, ') + rest;
 }
 
-function problemsOfVolume(
-  volume: VolumeRecord,
-  plan: BackupPlan,
-  defaults: BackupDefaultRecord | null,
-): BackupProblem[] {
-  if (volume.status !== 'ready') return [];
-  const summary = summaryOf(volume);
-  const { damage, drops = [], formerSchedules, last } = summary;
-  const problems = problemsOf(summary, plan, Date.now());
-  if (damage && damage.repository === last?.repository)
-    problems.push({ kind: 'damaged', text: damage.reason });
-  const options = lostSchedulesOf(formerSchedules, backupFields.of(volume), defaults);
-  if (options.length > 0)
-    problems.push({
-      kind: 'schedule lost',
-      text: `the restore has not brought back ${options.join(' ')}`,
-      options,
-    });
-  if (drops.length > 0)
-    problems.push({
-      kind: drops.some(isLargeLoss) ? 'shrunk' : 'shrunk a little',
-      text: describeDrops(drops),
-    });
-  return problems.toSorted(bySeverity);
+function ownProblemsOf(records: CachedRecords, volume: VolumeRecord): Finding[] {
+  const { name } = volume;
+  const { damage, drops = [], formerSchedules, last } = summaryOf(volume);
+  const object = `volume ${name}`;
+  const problems: Finding[] = [];
+  if (damage && damage.repository === last?.repository) {
+    const repair = command`docker openebs backup repo repair ${damage.repository}`;
+    const todo = advice`run "${repair}", and follow what it says. Until then, no old backup is removed`;
+    const key = `repository ${damage.repository}`;
+    problems.push(about({ key }, wrong('repository-damaged', object, damage.reason, todo)));
+  }
+  const options = lostSchedulesOf(formerSchedules, backupFields.of(volume), knownDefault(records));
+  if (options.length > 0) {
+    const forAll = command`docker openebs backup default ${options}`;
+    const update = command`docker openebs volume update ${name} ${options.flatMap((one) => ['-o', one])}`;
+    const what = `the restore has not brought back ${options.join(' ')}`;
+    const todo = advice`for all volumes: ${forAll}. Only for ${name}: ${update}. The value none ends this report too`;
+    const key = `volumes with ${options.join(' ')}`;
+    problems.push(about({ key }, wrong('backup-schedule-missing', object, what, todo)));
+  }
+  if (drops.length > 0) {
+    const release = command`docker openebs backup release ${name}`;
+    const todo = advice`to look at the former files: docker openebs backup restore ${name} --at ID --as ${name}-before. If nothing is missing: ${release}`;
+    const level = drops.some(isLargeLoss) ? wrong : note;
+    problems.push(level('backup-kept', object, describeDrops(drops), todo));
+  }
+  return problems;
 }

@@ -1,4 +1,4 @@
-/** What the options of a volume and the cluster's default say about its backups. */
+/** When and where a volume or a project is backed up and proven. It needs only the records. */
 import { AppError } from '../../errors.js';
 import { few, quote } from '../../lib/text.js';
 import {
@@ -9,10 +9,18 @@ import {
   type Schedule,
 } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import { type BackupDefaultRecord, type CachedRecords, knownRepositoryNames } from './records.js';
+import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
+import type { ProjectRecord } from '../projects/front.js';
+import {
+  type BackupDefaultRecord,
+  backupKeys,
+  type CachedRecords,
+  knownDefault,
+  knownRepositoryNames,
+} from './records.js';
+import { repositoryRecord } from './repositories/repository-record.js';
 import { backupFields, summaryOf } from './volume-fields.js';
 
-/** When and where a volume is backed up. */
 export interface BackupPlan {
   /** Empty: only by hand. */
   readonly schedule: Schedule;
@@ -20,13 +28,19 @@ export interface BackupPlan {
   readonly repository: string;
   /** How often its last backup is verified; null: only by hand. */
   readonly verification: Period | null;
-  /** Since when this schedule applies to the volume, RFC 3339. */
+  /** Since when this schedule applies, RFC 3339. */
   readonly since: string;
   /** The same for `verification`. */
   readonly verificationSince: string;
   /** Only for a project, whose verifications are rehearsals: what the user has said about them. */
   readonly rehearsals?: 'wanted' | 'nothing' | 'ended';
 }
+
+export type PlanRecords = CachedRecords & Pick<KnownVolumes, 'readableVolume'>;
+export type PlannedProject = Pick<ProjectRecord, 'places' | 'protection'>;
+
+/** For a protected project, unless the user or the cluster's default says something else. */
+const DEFAULT_SCHEDULE = 'daily:7,weekly:4';
 
 /** Returns the plan of a volume. Its own options override the cluster's default. */
 export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord | null): BackupPlan {
@@ -39,6 +53,73 @@ export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord
     verification: periods.find((period) => period === verification) ?? null,
     since: lastChangeOf(volume, followed),
     verificationSince: lastChangeOf(volume, defaults),
+  };
+}
+
+/**
+ * A protected project has its own plan, as soon as there is a repository. Any other one has that of its
+ * volumes: their schedule is a promise for the whole application.
+ */
+export function projectPlanOf(records: PlanRecords, { places, protection }: PlannedProject): BackupPlan {
+  const defaults = knownDefault(records);
+  if (protection === undefined) {
+    return unionOf(volumeRecordsOf(records, places).map((volume) => backupPlanOf(volume, defaults)));
+  }
+  const { options, since } = protection;
+  const hasRepository = knownRepositoryNames(records).length > 0;
+  const schedule = hasRepository ? wantedScheduleOf(records, protection) : new Map<Period, number>();
+  const verification = options['backup-verify'] ?? (schedule.size > 0 ? 'monthly' : 'none');
+  return {
+    schedule,
+    repository: [options['backup-repo'], defaults?.backupRepository].find(Boolean) ?? '',
+    verification: periods.find((period) => period === verification) ?? null,
+    since: [since, firstRepositoryAt(records)].reduce((one, other) => (one > other ? one : other)),
+    verificationSince: since,
+    rehearsals: rehearsalsOf(options['backup-verify']),
+  };
+}
+
+function rehearsalsOf(option: string | undefined): NonNullable<BackupPlan['rehearsals']> {
+  if (option === undefined) return 'nothing';
+  return option === 'none' ? 'ended' : 'wanted';
+}
+
+function firstRepositoryAt({ cache }: PlanRecords): string {
+  const repositories = repositoryRecord.decodeAll(cache.list(backupKeys.repositories));
+  return repositories.map(({ createdAt }) => createdAt).toSorted()[0] ?? '';
+}
+
+/** Returns the schedule that a protected project has as soon as there is a repository. */
+export function wantedScheduleOf(
+  records: PlanRecords,
+  { options }: NonNullable<PlannedProject['protection']>,
+): Schedule {
+  const text = [options['backup'], knownDefault(records)?.backupSchedule].find(Boolean) ?? DEFAULT_SCHEDULE;
+  return parseSchedule(text) ?? new Map<Period, number>();
+}
+
+export function volumeRecordsOf(records: PlanRecords, places: PlannedProject['places']): VolumeRecord[] {
+  return places
+    .filter(({ kind }) => kind === 'volume')
+    .flatMap(({ source }) => records.readableVolume(source) ?? []);
+}
+
+/** Keeps the largest number of each period. */
+function unionOf(all: readonly BackupPlan[]): BackupPlan {
+  const plans = all.filter(({ schedule }) => schedule.size > 0);
+  const counts = plans.flatMap(({ schedule }) => [...schedule]).toSorted(([, one], [, other]) => one - other);
+  const since =
+    plans
+      .map((plan) => plan.since)
+      .toSorted()
+      .at(-1) ?? '';
+  return {
+    schedule: new Map(counts),
+    repository: plans[0]?.repository ?? '',
+    verification: null,
+    rehearsals: 'wanted',
+    since,
+    verificationSince: since,
   };
 }
 

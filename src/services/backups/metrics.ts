@@ -25,8 +25,8 @@ export const backupMetrics: MetricGroup<Pick<BackupsHealth, 'health'>> = {
       last_verification_time_seconds: verifiedAt === undefined ? 0 : Date.parse(verifiedAt) / 1e3,
       backup_failed:
         (failure ?? verifyFailure) !== undefined ||
-        problems.some(({ kind }) => kind === 'damaged' || kind === 'lost'),
-      backup_overdue: problems.some(({ kind }) => kind === 'overdue' || kind === 'verification overdue'),
+        problems.some(({ code }) => code === 'repository-damaged' || code === 'backup-lost'),
+      backup_overdue: problems.some(({ code }) => code === 'backup-overdue' || code === 'verification-overdue'),
     })),
 };
 

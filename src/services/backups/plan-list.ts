@@ -3,9 +3,11 @@
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { duePeriods, formatSchedule, periods, type Schedule } from '../../lib/time-schedule.js';
-import { backupPlanOf } from './backup-plan.js';
+import type { Code } from '../../lib/finding-codes.js';
+import { volumesOf } from '../projects/front.js';
+import { projectProblemsOf } from './projects/extension.js';
+import { backupPlanOf, projectPlanOf, volumeRecordsOf } from './backup-plan.js';
 import type { BackupDeps } from './deps.js';
-import { projectPlanOf, volumeRecordsOf } from './projects/plan.js';
 import { knownSummary, type ProjectBackupSummary } from './projects/summaries.js';
 import { knownDefault } from './records.js';
 import { type AppendOnlyRepository, knownAppendOnly } from './repositories/append-only.js';
@@ -24,6 +26,9 @@ export interface ListedProjectPlan
   readonly host: string;
   /** Its volumes then follow its schedule, although their records can lag behind. */
   readonly isProtected?: boolean;
+  /** Its openebs volumes, and the codes of its own problems with backups. */
+  readonly volumes: readonly string[];
+  readonly problems: readonly Code[];
 }
 
 export interface PlanList {
@@ -61,6 +66,8 @@ export function listPlans({ projects, records, summaries }: BackupDeps, now: Dat
       failure,
       rehearsal,
       rehearsalFailure,
+      volumes: volumesOf(project),
+      problems: projectProblemsOf({ records, summaries }, project).map(({ code }) => code),
     };
   });
   return { projects: plans, volumes: records.volumes().map(planOf), appendOnly: knownAppendOnly(records) };

@@ -4,7 +4,6 @@ import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
 import { sysctlWriter } from './projects/rehearsal-network.js';
-import { RehearsalSchedules } from './projects/rehearsal-schedules.js';
 import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
@@ -38,8 +37,8 @@ import { SavedFiles } from './making/saved-files.js';
 import { Integrity } from './repositories/integrity.js';
 import { status } from './status.js';
 import { LostBackups } from './watch/lost-backups.js';
+import { ProofSchedules } from './watch/proof-schedules.js';
 import { Reports } from './watch/reports.js';
-import { VerificationSchedules } from './watch/verification-schedules.js';
 import { Verifications } from './watch/verification.js';
 
 /** Lists the URLs of the repositories that root on this host has named. */
@@ -68,7 +67,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
     deps.projects.extend({
       ...createProjectExtension({ records, summaries, rejectUnlessAllowed }),
-      beginFirstBackup: (...request) => making.projectSchedules.beginFirst(...request),
+      beginFirstBackup: (...request) => making.schedules.beginFirst(...request),
       routes: projectRoutes,
       lockingKind: projectRestores.kind.name,
     });
@@ -92,13 +91,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...restoreRoutes(ctx, deps, restores, projectRestores),
         ...projectRoutes,
       ],
-      schedules: [
-        new VerificationSchedules(deps, verifications),
-        making.schedules,
-        making.projectSchedules,
-        new RehearsalSchedules(deps, rehearsals),
-        lostBackups,
-      ],
+      schedules: [new ProofSchedules(deps, verifications, rehearsals), making.schedules, lostBackups],
     };
   },
 };

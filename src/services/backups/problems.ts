@@ -1,39 +1,14 @@
 /**
- * Says whether the backups of a volume or a project have failed or are overdue.
+ * Says whether the backups and proofs of a subject have failed or are overdue.
  *
  * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, even if the host
  * with the data is down or its schedule is stuck.
  */
+import { about, type Finding, note, wrong } from '../../lib/finding.js';
+import { advice, command, joinAdvice } from '../../lib/remedy.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
-import type { BackupPlan } from './backup-plan.js';
-import type { Failure, Summary } from './summary.js';
-
-/** The most serious one is first. */
-const KINDS = [
-  'damaged',
-  'verification failed',
-  'failed',
-  'lost',
-  'overdue',
-  'schedule lost',
-  'shrunk',
-  'shrunk a little',
-  'verification overdue',
-  'retention failed',
-] as const;
-
-/** An item of the documented field `backupProblems` of a volume. findings.ts adds the code and the advice. */
-export interface BackupProblem {
-  readonly kind: (typeof KINDS)[number];
-  /** Completes a message that starts with "volume db: ". */
-  readonly text: string;
-  /** For `failed`: the project, if its whole backup has failed. */
-  readonly project?: string;
-  /** For `lost`: the repository that had the backup. */
-  readonly repository?: string;
-  /** For `schedule lost`: the options of the volume that bring it back, such as `backup=daily:7`. */
-  readonly options?: readonly string[];
-}
+import { hasFailedProof, objectOf, type Subject, wordsFor } from './subject.js';
+import type { Failure } from './summary.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -49,60 +24,75 @@ const limits: Readonly<Record<Period, { readonly everyMs: number; readonly grace
   monthly: { everyMs: 31 * DAY_MS, graceMs: DAY_MS },
 };
 
-export function bySeverity(one: BackupProblem, other: BackupProblem): number {
-  return KINDS.indexOf(one.kind) - KINDS.indexOf(other.kind);
-}
-
-/** Returns the most serious one first. */
-export function problemsOf(summary: Summary, plan: BackupPlan, nowMs: number): BackupProblem[] {
-  const { failure, last, lost, retentionFailure, verifiedAt, verifyFailure } = summary;
-  const { rehearsals, verification } = plan;
+/** Returns what is wrong with its backups. A failure explains why a backup is late, and comes first. */
+export function backupProblemsOf(subject: Subject, nowMs: number): Finding[] {
+  const { name, plan, summary, type } = subject;
+  const { failure, last, lost, retentionFailure } = summary;
+  const object = objectOf(subject);
+  const create = command`docker openebs backup create ${wordsFor(subject)}`;
   const period = periods.find((one) => plan.schedule.has(one));
-  const [owner, proof] = rehearsals ? ['its', 'rehearsal'] : ['the', 'verification of its backup'];
-  const problems: BackupProblem[] = [];
+  const problems: Finding[] = [];
 
-  if (verifyFailure)
-    problems.push({
-      kind: 'verification failed',
-      text: `${owner} ${proof} failed ${describe(verifyFailure)}`,
-    });
   if (failure) {
+    const what = `its backup failed ${describe(failure)}`;
+    const meanwhile = last ? `its last backup is from ${last.at}` : 'it has no backup';
     const { project } = failure;
-    problems.push({
-      kind: 'failed',
-      text: `its backup failed ${describe(failure)}`,
-      ...(project && { project }),
-    });
+    const retry = project === undefined ? create : command`docker openebs backup create --project ${project}`;
+    const end = command`docker openebs volume update ${name} -o backup=none`;
+    const todo = joinAdvice([
+      advice`remove the cause, then: ${retry}`,
+      type === 'volume' && project === undefined ? advice`If it needs no backups: ${end}` : '',
+    ]);
+    const key = project === undefined ? object : `volumes of project ${project}`;
+    problems.push(about({ key }, wrong('backup-failed', object, what, todo, meanwhile)));
   }
-  if (period && lost && !last) {
-    const text = `its last backup is gone: repository ${lost.repository} no longer has that of ${lost.at}`;
-    problems.push({ kind: 'lost', text, repository: lost.repository });
+  if (period === undefined) return problems;
+  if (lost && !last) {
+    const what = `its last backup is gone: repository ${lost.repository} no longer has that of ${lost.at}`;
+    const todo = advice`check that the disk of the repository is mounted, and who can delete there. Then: ${create}`;
+    const key = type === 'volume' ? `repository ${lost.repository}` : object;
+    problems.push(about({ key }, wrong('backup-lost', object, what, todo)));
   }
-  if (period && isOverdue(period, last?.at, plan.since, nowMs))
-    problems.push({
-      kind: 'overdue',
-      text: `its ${period} backup is overdue: ${describeLast(last?.at, nowMs)}`,
-    });
-  const awaitsProof = verification !== null && last !== undefined && rehearsals !== 'nothing';
-  if (awaitsProof && isOverdue(verification, verifiedAt, plan.verificationSince, nowMs)) {
-    const text = `${owner} ${verification} ${proof} is overdue: ${describeLast(verifiedAt, nowMs)}`;
-    problems.push({ kind: 'verification overdue', text });
+  if (isOverdue(period, last?.at, plan.since, nowMs)) {
+    const what = `its ${period} backup is overdue: ${describeLast(last?.at, nowMs)}`;
+    const todo = advice`check the host with its data, and "docker openebs operation ls". To see why it fails: ${create}`;
+    problems.push(wrong('backup-overdue', object, what, todo));
   }
   // A single failure is not reported: a long backup of another host may have held the repository's lock.
-  if (period && retentionFailure && retentionFailure.count > 1) {
-    const text = `the removal of its old backups has failed ${String(retentionFailure.count)} times, last ${describe(retentionFailure)}`;
-    problems.push({ kind: 'retention failed', text });
+  if (retentionFailure && retentionFailure.count > 1) {
+    const what = `the removal of its old backups has failed ${String(retentionFailure.count)} times, last ${describe(retentionFailure)}`;
+    const todo = 'remove the cause before the repository is full. The next scheduled backup tries again';
+    problems.push(wrong('retention-failed', object, what, todo));
   }
   return problems;
 }
 
-/**
- * True if the last proof has failed, and the user must act. Some projects can never run in a rehearsal, so
- * one that nobody has asked for counts only after another has worked.
- */
-export function hasFailedProof({ verifiedAt, verifyFailure }: Summary, { rehearsals }: BackupPlan): boolean {
-  if (verifyFailure === undefined || rehearsals === 'ended') return false;
-  return rehearsals !== 'nothing' || (verifiedAt !== undefined && verifyFailure.lacksRoom !== true);
+/** Returns what is wrong with its verifications or rehearsals, a failure first. */
+export function proofProblemsOf(subject: Subject, nowMs: number): Finding[] {
+  const { name, plan, summary, type } = subject;
+  const { last, verifiedAt, verifyFailure } = summary;
+  const { rehearsals, verification } = plan;
+  const object = objectOf(subject);
+  const verify = command`docker openebs backup verify ${wordsFor(subject)}`;
+  const [owner, proof] = type === 'project' ? ['its', 'rehearsal'] : ['the', 'verification of its backup'];
+  const problems: Finding[] = [];
+
+  if (verifyFailure) {
+    const end = command`docker openebs project protect ${name} -o backup-verify=none`;
+    const todo = joinAdvice([
+      advice`remove the cause, then: ${verify}`,
+      type === 'project' && rehearsals !== 'ended' ? advice`To end its rehearsals: ${end}` : '',
+    ]);
+    const level = hasFailedProof(subject) ? wrong : note;
+    const what = `${owner} ${proof} failed ${describe(verifyFailure)}`;
+    problems.push(level('verification-failed', object, what, todo));
+  }
+  const awaitsProof = verification !== null && last !== undefined && rehearsals !== 'nothing';
+  if (awaitsProof && isOverdue(verification, verifiedAt, plan.verificationSince, nowMs)) {
+    const what = `${owner} ${verification} ${proof} is overdue: ${describeLast(verifiedAt, nowMs)}`;
+    problems.push(wrong('verification-overdue', object, what, advice`to see why it fails: ${verify}`));
+  }
+  return problems;
 }
 
 function describe({ at, reason }: Failure): string {

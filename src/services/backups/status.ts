@@ -24,7 +24,7 @@ async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
   const appendOnly = plans?.appendOnly ?? [];
   return {
     findings: [
-      ...backupFindings(volumes, known.workloads?.applications),
+      ...backupFindings(volumes, plans?.projects),
       ...local(plans?.longHolds ?? []),
       ...appendOnlyFindings(appendOnly),
     ],

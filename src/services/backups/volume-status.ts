@@ -1,4 +1,4 @@
-import type { BackupProblem } from './problems.js';
+import type { Finding } from '../../lib/finding.js';
 
 declare module '../../volumes/requests/volume-service.js' {
   /** What backups add to `docker volume inspect`. */
@@ -14,6 +14,6 @@ declare module '../../volumes/requests/volume-service.js' {
     /** When a backup was last restored and compared, RFC 3339; missing: never. */
     readonly backupVerifiedAt?: string;
     /** Backups and verifications that have failed or are overdue; missing: none. */
-    readonly backupProblems?: readonly BackupProblem[];
+    readonly backupProblems?: readonly Finding[];
   }
 }

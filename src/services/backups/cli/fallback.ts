@@ -1,5 +1,6 @@
 /** Says what is left of a volume if its pool is lost. */
 import type { NodeMessage, VolumeMessage } from '../../../admin/messages.js';
+import type { Code } from '../../../lib/finding-codes.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 
 /**
@@ -11,6 +12,8 @@ import type { RepositoryView } from '../repositories/repository-service.js';
  */
 export type FallbackKind = 'none' | 'unreliable' | 'nearby' | 'server';
 
+const UNRELIABLE: readonly Code[] = ['verification-failed', 'repository-damaged'];
+
 /** The loopback addresses, and Docker's default bridge. */
 const ON_EACH_HOST = /^(localhost$|::1$|127\.|172\.17\.)/i;
 
@@ -21,7 +24,7 @@ export function fallbackKindOf(
 ): FallbackKind {
   if (lastBackupAt === undefined) return 'none';
   const repository = repositories.find(({ name }) => name === lastBackupIn);
-  if (!repository || backupProblems.some(({ kind }) => kind === 'verification failed' || kind === 'damaged'))
+  if (!repository || backupProblems.some(({ code }) => UNRELIABLE.includes(code)))
     return 'unreliable';
   return repository.kind === 'directory' || isOwnServer(serverOf(repository.url), storing)
     ? 'nearby'

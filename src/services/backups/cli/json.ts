@@ -17,18 +17,11 @@ import {
   strings,
 } from '../../../cli/json/shape.js';
 import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
-import type { BackupProblem } from '../problems.js';
+import { findingJson } from '../../../cli/json/common.js';
 import { DEFECTS } from '../runs.js';
 import type { Backup } from '../format.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 import type { PlannedRestore } from '../restore/restore-requests.js';
-
-const problem = object<BackupProblem>({
-  kind: string,
-  text: message,
-  project: maybe(string),
-  repository: maybe(string),
-});
 
 export const volumeStatusJson: Fields<VolumeStatus> = {
   backupSchedule: maybe(string),
@@ -37,7 +30,7 @@ export const volumeStatusJson: Fields<VolumeStatus> = {
   lastBackupAt: maybe(string),
   lastBackupIn: maybe(string),
   backupVerifiedAt: maybe(string),
-  backupProblems: maybe(list(problem)),
+  backupProblems: maybe(list(findingJson)),
 };
 
 const backup = named<Backup>('backup', {

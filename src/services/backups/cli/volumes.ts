@@ -2,6 +2,7 @@
 import type { VolumeMessage } from '../../../admin/messages.js';
 import { type Fact, span } from '../../../cli/output/table.js';
 import type { VolumeColumn } from '../../../cli/service-views.js';
+import { labelOf } from '../findings.js';
 
 export const volumeColumns: readonly VolumeColumn[] = [
   { title: 'LAST BACKUP', textOf: ({ status }) => describeBackup(status) },
@@ -13,7 +14,7 @@ function describeBackup({ lastBackupAt, backupProblems: [problem] = [] }: Volume
     lastBackupAt === undefined
       ? 'none'
       : `${span(Math.max(0, Date.now() - Date.parse(lastBackupAt)) / 1000)} ago`;
-  return problem === undefined ? age : `${age} (${problem.kind})`;
+  return problem === undefined ? age : `${age} (${labelOf(problem)})`;
 }
 
 export function volumeFacts({ status }: VolumeMessage): Fact[] {
@@ -23,6 +24,6 @@ export function volumeFacts({ status }: VolumeMessage): Fact[] {
     ['verify schedule', status.backupVerification],
     ['last backup', status.lastBackupAt],
     ['verified', status.backupVerifiedAt],
-    ['backup problem', status.backupProblems?.map(({ text }) => text).join('. Also, ')],
+    ['backup problem', status.backupProblems?.map(({ what }) => what).join('. Also, ')],
   ];
 }

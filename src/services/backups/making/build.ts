@@ -1,7 +1,6 @@
 /** Puts the parts together that make backups. */
 import type { Ctx } from '../../../context.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import { ProjectBackupSchedules } from '../projects/schedules.js';
 import { BackupService } from './backup-service.js';
 import type { BackupDeps } from '../deps.js';
 import { manualBackupKind, scheduledBackupKind } from './kinds.js';
@@ -13,7 +12,6 @@ import { serveUploads } from './upload.js';
 export interface Making {
   readonly service: BackupService;
   readonly schedules: BackupSchedules;
-  readonly projectSchedules: ProjectBackupSchedules;
   /** For the runner. */
   readonly kinds: readonly OperationKind[];
 }
@@ -27,8 +25,7 @@ export function startMaking(life: Ctx, deps: BackupDeps): Making {
   backups.serve(life);
   return {
     service: new BackupService(life, deps, manual),
-    schedules: new BackupSchedules(deps),
-    projectSchedules: new ProjectBackupSchedules(deps, backups),
+    schedules: new BackupSchedules(deps, backups),
     kinds: [manual, scheduled],
   };
 }

@@ -8,11 +8,10 @@ import { expiredOf } from '../../../lib/retention.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { few } from '../../../lib/text.js';
 import { duePeriods, periodNumber, periods } from '../../../lib/time-schedule.js';
-import { projectPlanOf } from '../projects/plan.js';
 import { changeSummary, knownSummary, type ProjectBackupSummary } from '../projects/summaries.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
-import { backupPlanOf } from '../backup-plan.js';
+import { backupPlanOf, projectPlanOf } from '../backup-plan.js';
 import { type Backup, emptiedAmong } from '../format.js';
 import { describeLoss } from './emptied.js';
 import { forgetExpired } from '../repositories/append-only.js';
@@ -147,6 +146,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
 async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'schedule');
   let failure: string | null = null;
+  let isDamaged = false;
   try {
     if (!(await removeExpired(ctx, deps, running, run))) return;
   } catch (err) {
@@ -157,13 +157,12 @@ async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
     // An append-only repository refuses deletions by design, so that is not a failure.
     if (!hasProblem(err, 'append-only')) failure = message;
     // Volumes record the damage of their repository. A project with only directories has none.
-    if (hasProblem(err, 'damaged') && running.volumes.length === 0)
+    isDamaged = hasProblem(err, 'damaged');
+    if (isDamaged && running.volumes.length === 0)
       await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(message) }));
   }
   await deps.reports.retentionEnded(ctx, running.volumes, failure);
-  // The volumes of a project report the failure, if it has any.
-  const ofProject = running.volumes.length === 0 ? failure : null;
-  await changeProject(ctx, deps, running, (now) => withRetentionEnd(now, ofProject));
+  await changeProject(ctx, deps, running, (now) => withRetentionEnd(now, isDamaged ? null : failure));
 }
 
 /** Returns false if the removal was skipped: this run made no backup, or a restore is running. */

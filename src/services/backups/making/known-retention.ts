@@ -1,9 +1,8 @@
 /** Applies the rules of retention.ts to a whole repository, with the schedules that the records have. */
 import type { Retention } from '../../../lib/retention.js';
-import type { BackupPlan } from '../backup-plan.js';
+import { type BackupPlan, projectPlanOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
-import { projectPlanOf } from '../projects/plan.js';
 import type { Repository } from '../restic/restic.js';
 import { repositoryOf, volumePlanOf } from './due.js';
 import { backupRetention, isOfScheduledFiles, type Series } from './retention.js';

@@ -56,7 +56,7 @@ export const backupParameters = z.object({
   allowsMissingFiles: z.boolean().optional(),
   /** When a schedule has found the backup to be due. */
   dueAt: z.string().optional(),
-  /** The schedule makes an extra backup after this change of the project (projects/schedules.ts). */
+  /** The schedule makes an extra backup after this change of the project (due.ts). */
   followedChange: z.string().optional(),
 });
 export type BackupParameters = z.infer<typeof backupParameters>;

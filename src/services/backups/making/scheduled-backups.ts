@@ -1,15 +1,16 @@
 /**
- * Begins a scheduled backup on the host that uses a volume, because only that host knows its project. One
- * operation takes all volumes of the project that are due.
+ * Begins a scheduled backup. That of a volume begins on the host that uses it, because only that host knows
+ * its project. One operation takes all volumes of the project that are due.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import { requireVolume } from '../../../volumes/lookup.js';
+import { hasCode } from '../../../errors.js';
+import { keyOf, requireVolume } from '../../../volumes/lookup.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
-import type { OperationRecord } from '../../../cluster/state/records.js';
+import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
@@ -31,10 +32,23 @@ interface DueBackup {
   readonly dueAt: string;
 }
 
+export interface DueProject {
+  readonly project: string;
+  /** Empty: the default one. */
+  readonly repository: string;
+  /** Those that its schedule has found due. */
+  readonly volumes: readonly string[];
+  /** Leaves out its other volumes. */
+  readonly isAlone?: boolean;
+  /** Makes all volumes and directories due that have a schedule. */
+  readonly followedChange?: string | undefined;
+  readonly parent?: Parent;
+}
+
 const REPLACING_KINDS = [PROJECT_RESTORE, PROJECT_UNPROTECT];
 
 /** Answers with the ID of the operation. */
-export const beginRoute: RequestRoute<DueBackup, string> = {
+const beginRoute: RequestRoute<DueBackup, string> = {
   name: 'backup-begin-scheduled',
   action: 'begin the backup on',
   input: z.object({
@@ -65,27 +79,34 @@ export class ScheduledBackups {
     );
   }
 
-  /**
-   * Begins the backup of a project of this host with its due volumes, or returns the one that is running.
-   * @param followedChange makes all volumes and directories due that have a schedule
-   */
-  beginForProject(
-    ctx: Ctx,
-    project: string,
-    repositoryName: string,
-    { followedChange, parent }: { readonly followedChange?: string | undefined; readonly parent?: Parent },
-  ): Promise<OperationRecord> {
+  /** Asks the host that uses the volume to begin its backup, and returns the ID of the operation. */
+  request(ctx: Ctx, volume: VolumeRecord, isAlone: boolean): Promise<string> {
+    const { link, maxHoldMs, node } = this.#deps;
+    const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
+    const usingNode = volume.lastUse?.node ?? node;
+    return link
+      .request(ctx, canRunBackups(this.#deps, usingNode) ? usingNode : node, beginRoute, due)
+      .catch((reason: unknown) => {
+        // A backup without the files of its project is better than none.
+        if (!hasCode(reason, 'unavailable')) throw reason;
+        return link.request(ctx, node, beginRoute, due);
+      });
+  }
+
+  /** Begins the backup of a project of this host, or returns the one that is running. */
+  beginForProject(ctx: Ctx, due: DueProject): Promise<OperationRecord> {
     const { maxHoldMs, node, operations, repositories } = this.#deps;
+    const { followedChange, isAlone = false, parent, project } = due;
     return this.#locks.run('', ctx.signal, async () => {
       const running = await this.#runningFor(ctx, project);
       if (running) return running;
-      const [repository, now] = [await repositories.get(ctx, repositoryName), new Date()];
+      const [repository, now] = [await repositories.get(ctx, due.repository), new Date()];
+      const joins = (name: string) =>
+        !isAlone && this.#joinsProjectBackup(name, repository, now, followedChange !== undefined);
       const { volumes } = await findProject(ctx, this.#deps, project);
       return operations.begin(ctx, this.#kind, {
         subject: project,
-        volumes: volumes.filter((name) =>
-          this.#joinsProjectBackup(name, repository, now, followedChange !== undefined),
-        ),
+        volumes: [...new Set([...due.volumes, ...volumes.filter(joins)])],
         node,
         parameters: {
           repository: repository.name,

@@ -1,117 +1,212 @@
 /**
- * Follows the backup schedules of the volumes that this host controls. For each volume that is due (due.ts),
- * it asks the host that uses the volume to begin a backup (scheduled-backups.ts), and waits for its end.
+ * Follows the backup schedule of each subject of this host: its protected projects, and the volumes that it
+ * controls and that are no part of one (project-volumes.ts). For each that is due (due.ts), it begins a run
+ * (scheduled-backups.ts), and waits for its end.
  *
  * INVARIANTS
  * - While nothing is due, a check reads only from memory.
- * - A backup that is due begins or is reported as failed. Only another operation on its volume delays it.
+ * - A backup that is due begins or is reported as failed. Only another operation on its subject delays it.
  * - The clock of this host says what is due, also if another host runs the backup. With two clocks that
  *   differ, the backup could be repeated endlessly.
  * - A host that was off makes one backup, not all that it has missed.
+ * - The schedule of a project comes from the files of this host, because any host can write a record.
  */
-import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
-import { formatSchedule } from '../../../lib/time-schedule.js';
-import type { ScheduledAttempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import { keyOf } from '../../../volumes/lookup.js';
+import type { Parent } from '../../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { formatSchedule } from '../../../lib/time-schedule.js';
+import type { DueRun, Outcome, Schedule, ScheduledAttempt } from '../../../operations/schedules.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
+import { isForProject, type ProjectRecord, volumesOf } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
-import { mayBeDue, repositoryOf, volumePlanOf } from './due.js';
-import { beginRoute, canRunBackups } from './scheduled-backups.js';
+import { changeSummary } from '../projects/summaries.js';
+import { knownRepositoryNames } from '../records.js';
+import { objectOf, projectSubject, type Subject, volumeSubject } from '../subject.js';
+import { failureOf } from '../summary.js';
+import { isProjectDue, mayBeDue, repositoryOf, unfollowedChangeOf } from './due.js';
+import { outdatedVolumesOf, partsOf, passOnSchedule } from './project-volumes.js';
+import { canRunBackups, type ScheduledBackups } from './scheduled-backups.js';
 
-/** The backup schedules of the volumes that this host controls. */
+/** A subject that needs a run. */
+interface Due {
+  readonly subject: Subject;
+  /** Besides its plan, what a user may change to fix a failure. */
+  readonly settings: readonly unknown[];
+  readonly run: DueRun['run'];
+}
+
+/** It reads only the repository, and can take hours. */
+const REHEARSAL = 'rehearsal';
+/** One volume may be the cause, so after this many failures each is backed up separately. */
+const MAX_JOINT_FAILURES = 2;
+
 export class BackupSchedules implements Schedule {
   readonly what = 'make a scheduled backup';
-  /** A long upload must not delay all other volumes. */
+  /** A long upload must not delay all other subjects. */
   readonly slotMs = 30 * 60_000;
   readonly #deps: BackupDeps;
+  readonly #backups: ScheduledBackups;
 
-  constructor(deps: BackupDeps) {
+  constructor(deps: BackupDeps, backups: ScheduledBackups) {
     this.#deps = deps;
+    this.#backups = backups;
   }
 
   subjects(): string[] {
     const { node, records } = this.#deps;
-    const own = records.volumes().filter((volume) => isControlledBy(volume, node));
-    return own.map(({ name }) => name);
+    const volumes = records.volumes().filter((volume) => isControlledBy(volume, node));
+    return [
+      ...this.#protected().map(({ name }) => objectOf({ type: 'project', name })),
+      ...volumes.map(({ name }) => objectOf({ type: 'volume', name })),
+    ];
   }
 
-  dueRun(name: string): DueRun | null {
-    const { node, records } = this.#deps;
-    const volume = records.readableVolume(name);
-    if (!volume || !isControlledBy(volume, node) || !mayBeDue(this.#deps, volume, new Date())) return null;
-    const plan = volumePlanOf(records, volume);
-    const { pool } = volume.replicas[0];
+  dueRun(key: string): DueRun | null {
+    const [type, name = ''] = key.split(' ');
+    const due = type === 'project' ? this.#dueProject(name) : this.#dueVolume(name);
+    if (due === null) return null;
+    const { id, plan } = due.subject;
+    const repository = repositoryOf(this.#deps.repositories, plan);
     return {
       // Weekly and monthly periods start at the start of a day, so `daily` covers them.
       period: plan.schedule.has('hourly') ? 'hourly' : 'daily',
-      settings: JSON.stringify([
-        volume.id,
-        formatSchedule(plan.schedule),
-        repositoryOf(this.#deps.repositories, plan),
-        pool,
-      ]),
-      run: (ctx, attempt) => this.#backUp(ctx, volume, attempt),
+      settings: JSON.stringify([id, formatSchedule(plan.schedule), repository, ...due.settings]),
+      run: (ctx, attempt) =>
+        due.run(ctx, attempt).catch((reason: unknown) => this.#reportFailure(ctx, due.subject, reason)),
     };
   }
 
-  async #backUp(ctx: Ctx, volume: VolumeRecord, { failAlso, failures }: ScheduledAttempt): Promise<Outcome> {
-    const { records } = this.#deps;
-    try {
-      // Another volume of its project may be the cause, so after two failures this one is backed up
-      // separately.
-      const isAlone = failures >= 2;
-      const id = await this.#requestBackup(ctx, volume, isAlone);
-      const { state, volumes } = await this.#awaitEnd(ctx, id);
-      // The run has written its time into these records, which say what is due.
-      for (const { name } of volumes) await records.fetch(ctx, name);
-      if (state !== 'succeeded') {
-        for (const { name } of volumes) failAlso(name);
-        const wasIncluded = volumes.some((one) => one.id === volume.id);
-        return wasIncluded ? 'failed' : 'postponed';
-      }
-      // The operation may have been running already, for an earlier period or another repository.
-      return this.dueRun(volume.name) === null ? 'done' : 'postponed';
-    } catch (err) {
-      ctx.signal.throwIfAborted();
-      ctx.log.warn({ volume: volume.name, err }, 'cannot make a scheduled backup');
-      return this.#reportFailure(ctx, volume, AppError.from(err).message);
-    }
+  /** Begins the backup with which `project protect` ends. Null if the project has one of all its volumes. */
+  async beginFirst(ctx: Ctx, name: string, parent: Parent): Promise<OperationRecord | null> {
+    const deps = this.#deps;
+    if (knownRepositoryNames(deps.records).length === 0) return null;
+    // Its record may not have the new places yet.
+    const inspected = await deps.projects.inspect(ctx, name);
+    if (inspected === null) return null;
+    const { node } = deps;
+    const project = { ...inspected.state, name, node, hasContainers: true, places: [...inspected.places] };
+    const { repository, schedule } = projectSubject(deps, project).plan;
+    if (schedule.size === 0) return null;
+    await passOnSchedule(ctx, deps, project);
+    const volumes = this.#dueParts(project);
+    if (volumes.length === 0 && !isProjectDue(deps, project)) return null;
+    return this.#backups.beginForProject(ctx, { project: name, repository, volumes, parent });
   }
 
-  #awaitEnd(ctx: Ctx, id: string): Promise<OperationRecord> {
+  #protected(): ProjectRecord[] {
+    const { records, projects } = this.#deps;
+    return knownRepositoryNames(records).length > 0 ? projects.protectedHere() : [];
+  }
+
+  #dueProject(name: string): Due | null {
+    const deps = this.#deps;
+    const project = this.#protected().find((one) => one.name === name);
+    if (project === undefined) return null;
+    const change = unfollowedChangeOf(deps, project);
+    const hasWork = outdatedVolumesOf(deps, project).length + this.#dueParts(project).length > 0;
+    if (!hasWork && !isProjectDue(deps, project) && change === undefined) return null;
+    const pools = partsOf(deps, project).map(({ id, replicas }) => [id, replicas[0].pool]);
+    return {
+      subject: projectSubject(deps, project),
+      settings: [project.protection?.since, pools, change],
+      run: (ctx, attempt) => this.#backUpProject(ctx, project, attempt),
+    };
+  }
+
+  #dueParts(project: ProjectRecord): string[] {
+    const due = partsOf(this.#deps, project).filter((volume) => mayBeDue(this.#deps, volume, new Date()));
+    return due.map(({ name }) => name);
+  }
+
+  #dueVolume(name: string): Due | null {
+    const { node, records } = this.#deps;
+    const volume = records.readableVolume(name);
+    if (!volume || !isControlledBy(volume, node) || !mayBeDue(this.#deps, volume, new Date())) return null;
+    if (this.#isLeftToProject(volume)) return null;
+    return {
+      subject: volumeSubject(records, volume),
+      settings: [volume.replicas[0].pool],
+      run: (ctx, attempt) => this.#backUpVolume(ctx, volume, attempt),
+    };
+  }
+
+  /** While the host of its project is down, a backup without the project is better than none. */
+  #isLeftToProject({ id, name }: VolumeRecord): boolean {
+    const deps = this.#deps;
+    const elsewhere = deps.projects
+      .owners()
+      .filter(({ node }) => node !== deps.node && canRunBackups(deps, node));
+    return [...this.#protected(), ...elsewhere].some(
+      (project) => volumesOf(project).includes(name) && partsOf(deps, project).some((one) => one.id === id),
+    );
+  }
+
+  async #backUpProject(ctx: Ctx, project: ProjectRecord, attempt: ScheduledAttempt): Promise<Outcome> {
+    const deps = this.#deps;
+    await passOnSchedule(ctx, deps, project);
+    const volumes = this.#dueParts(project);
+    const isDue = volumes.length > 0 || isProjectDue(deps, project);
+    const followedChange = unfollowedChangeOf(deps, project);
+    if (!isDue && followedChange === undefined) return 'done';
+    // `project protect` may still be converting the places, or a restore replacing them. A move runs on
+    // another host, and only an extra backup waits for that: the host may be lost.
+    const running = (await deps.operations.running(ctx)).filter(
+      (one) => one.kind !== REHEARSAL && isForProject(one, project.name),
+    );
+    if (running.some((one) => one.node === deps.node || !isDue)) return 'postponed';
+
+    const { repository } = projectSubject(deps, project).plan;
+    const isAlone = attempt.failures >= MAX_JOINT_FAILURES && volumes.length > 0;
+    const runs = isAlone ? volumes.map((one) => ({ volumes: [one], isAlone })) : [{ volumes, followedChange }];
+    // After a success, the next check finds out whether the operation was for an earlier period.
+    let outcome: Outcome = 'postponed';
+    for (const run of runs) {
+      const { id } = await this.#backups.beginForProject(ctx, { project: project.name, repository, ...run });
+      if ((await this.#awaitEnd(ctx, id, attempt)).state !== 'succeeded') outcome = 'failed';
+    }
+    return outcome;
+  }
+
+  async #backUpVolume(ctx: Ctx, volume: VolumeRecord, attempt: ScheduledAttempt): Promise<Outcome> {
+    const id = await this.#backups.request(ctx, volume, attempt.failures >= MAX_JOINT_FAILURES);
+    const { state, volumes } = await this.#awaitEnd(ctx, id, attempt);
+    if (state !== 'succeeded') return volumes.some((one) => one.id === volume.id) ? 'failed' : 'postponed';
+    // The operation may have been running already, for an earlier period or another repository.
+    return this.#dueVolume(volume.name) === null ? 'done' : 'postponed';
+  }
+
+  async #awaitEnd(ctx: Ctx, id: string, { failAlso }: ScheduledAttempt): Promise<OperationRecord> {
     const { operations, records } = this.#deps;
-    return operations.awaitEnd(ctx, id, (now) => {
+    const ended = await operations.awaitEnd(ctx, id, (now) => {
       if (canRunBackups(this.#deps, now.node)) return;
       const text = `host ${records.nodeName(now.node)} became unavailable during the backup: bring it back`;
       throw new AppError('unavailable', text);
     });
+    for (const { name } of ended.volumes) {
+      // The run has written its time into these records, which say what is due.
+      await records.fetch(ctx, name);
+      if (ended.state !== 'succeeded') failAlso(objectOf({ type: 'volume', name }));
+    }
+    return ended;
   }
 
   /**
    * Returns `failed` only if the failure was recorded for the user. If shared state is unavailable, the next
    * check retries.
    */
-  async #reportFailure(ctx: Ctx, volume: VolumeRecord, reason: string): Promise<Outcome> {
-    try {
-      await this.#deps.reports.backupFailed(ctx, { volumes: [keyOf(volume)], reason });
-      return 'failed';
-    } catch {
-      return 'postponed';
-    }
-  }
-
-  async #requestBackup(ctx: Ctx, volume: VolumeRecord, isAlone: boolean): Promise<string> {
-    const { link, maxHoldMs, node } = this.#deps;
-    const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
-    const usingNode = volume.lastUse?.node ?? node;
-    return link
-      .request(ctx, canRunBackups(this.#deps, usingNode) ? usingNode : node, beginRoute, due)
-      .catch((reason: unknown) => {
-        // A backup without the files of its project is better than none.
-        if (!hasCode(reason, 'unavailable')) throw reason;
-        return link.request(ctx, node, beginRoute, due);
-      });
+  async #reportFailure(ctx: Ctx, subject: Subject, err: unknown): Promise<Outcome> {
+    ctx.signal.throwIfAborted();
+    ctx.log.warn({ subject: objectOf(subject), err }, 'cannot make a scheduled backup');
+    const { id, name, type } = subject;
+    const reason = AppError.from(err).message;
+    const reporting =
+      type === 'project'
+        ? changeSummary(ctx, this.#deps, subject, (now) => ({ ...now, failure: failureOf(reason) }))
+        : this.#deps.reports.backupFailed(ctx, { volumes: [{ id, name }], reason });
+    return reporting.then(
+      () => 'failed',
+      () => 'postponed',
+    );
   }
 }

@@ -3,14 +3,11 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { Schedule } from '../../../lib/time-schedule.js';
 import { isBackedUpInPlace, type ProjectRecord, volumesOf } from '../../projects/front.js';
 import { releasedUpTo } from '../backup-health.js';
-import { type BackupPlan, lineageOf } from '../backup-plan.js';
+import { lineageOf, projectPlanOf, volumeRecordsOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
-import { hasFailedProof } from '../problems.js';
-import { projectPlanOf, volumeRecordsOf } from '../projects/plan.js';
-import { asSummary, knownSummary } from '../projects/summaries.js';
-import type { Summary } from '../summary.js';
+import { knownSummary } from '../projects/summaries.js';
+import { hasFailedProof, projectSubject, type Subject, volumeSubject } from '../subject.js';
 import { summaryOf } from '../volume-fields.js';
-import { volumePlanOf } from './due.js';
 import { backupNameOf } from './projects.js';
 import type { Proofs, Series } from './retention.js';
 
@@ -33,7 +30,7 @@ export function seriesOfVolume(
     releasedUpTo: releasedUpTo(summary, repositoryId),
     summary,
     proofs: join([
-      proofsIn(summary, volumePlanOf(deps.records, volume)),
+      proofsIn(volumeSubject(deps.records, volume)),
       ...owners.map((project) => proofsOf(deps, project)),
     ]),
   };
@@ -51,17 +48,13 @@ export function seriesOfDirectories(deps: BackupDeps, project: SeriesProject): S
   });
 }
 
-export function proofsOf({ records, summaries }: BackupDeps, project: SeriesProject): Proofs {
-  return join([
-    proofsIn(asSummary(knownSummary(summaries, project)), projectPlanOf(records, project)),
-    ...volumeRecordsOf(records, project.places).map((one) =>
-      proofsIn(summaryOf(one), volumePlanOf(records, one)),
-    ),
-  ]);
+export function proofsOf(deps: BackupDeps, project: SeriesProject): Proofs {
+  const volumes = volumeRecordsOf(deps.records, project.places).map((one) => volumeSubject(deps.records, one));
+  return join([projectSubject(deps, project), ...volumes].map(proofsIn));
 }
 
-function proofsIn(summary: Summary, plan: BackupPlan): Proofs {
-  return { lastProven: summary.lastProven ?? [], hasFailed: hasFailedProof(summary, plan) };
+function proofsIn(subject: Subject): Proofs {
+  return { lastProven: subject.summary.lastProven ?? [], hasFailed: hasFailedProof(subject) };
 }
 
 function join(all: readonly Proofs[]): Proofs {

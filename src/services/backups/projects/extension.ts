@@ -5,16 +5,18 @@ import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-sched
 import {
   aboutPlace,
   type ExtensionReport,
+  isBackedUpInPlace,
   type ProjectExtension,
   type ProjectRecord,
 } from '../../projects/front.js';
-import { backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
+import { backupPlanOf, checkRepositoryOption, type PlanRecords, projectPlanOf, volumeRecordsOf, wantedScheduleOf } from '../backup-plan.js';
+import { withoutExplained } from '../findings.js';
+import { backupProblemsOf, proofProblemsOf } from '../problems.js';
+import { projectSubject } from '../subject.js';
 import { knownDefault, knownRepositoryNames } from '../records.js';
-import { backupFields, readBackupSchedule } from '../volume-fields.js';
-import { type PlanRecords, projectPlanOf, wantedScheduleOf } from './plan.js';
-import { projectFindings } from './findings.js';
-import { knownSummary, type ProjectSummaries } from './summaries.js';
-import { type Finding, wrong } from '../../../lib/finding.js';
+import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
+import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
+import { about, type Finding, note, wrong } from '../../../lib/finding.js';
 import { advice, command } from '../../../lib/remedy.js';
 
 export interface ExtensionDeps {
@@ -99,8 +101,44 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       lastRehearsalAt: rehearsal?.at ?? null,
     },
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
-    problems: [...missing, ...projectFindings(records, project, plan, summary)],
+    problems: [...missing, ...projectProblemsOf({ records, summaries }, project)],
   };
+}
+
+export function projectProblemsOf(deps: Pick<ExtensionDeps, 'records' | 'summaries'>, project: ProjectRecord): Finding[] {
+  const { name, places, protection } = project;
+  const subject = projectSubject(deps, project);
+  // Otherwise its volumes are the subjects, and it has nothing else to lose.
+  const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
+  const ofBackups = hasOwnData ? backupProblemsOf(subject, Date.now()) : [];
+  const awaitsFirst = protection !== undefined && subject.plan.schedule.size > 0 && !subject.summary.last;
+  // An emptied repository is one problem of all its volumes, not one for each project.
+  const hasLostVolume = volumeRecordsOf(deps.records, places).map(summaryOf).some(({ last, lost }) => lost && !last);
+  const all = withoutExplained([...proofProblemsOf(subject, Date.now()), ...ofBackups]);
+  return [
+    ...(awaitsFirst && ofBackups.length === 0 ? [pendingBackup(name)] : []),
+    ...all.filter(({ code }) => code !== 'backup-lost' || !hasLostVolume),
+    ...dropFindings(name, knownSummary(deps.summaries, project)),
+  ];
+}
+
+/** It is no problem, because nobody has to act. It becomes one if the backup fails or is overdue. */
+function pendingBackup(project: string): Finding {
+  const what = 'it has no backup yet: the first one begins by itself';
+  return about(
+    { awaited: `the first backup of ${project}` },
+    note('backup-pending', `project ${project}`, what),
+  );
+}
+
+function dropFindings(project: string, { drops = [] }: ProjectBackupSummary): Finding[] {
+  const object = `project ${project}`;
+  const release = command`docker openebs backup release --project ${project}`;
+  return drops.map(({ isLarge, name, sequence, text }) => {
+    const todo = advice`check that its disk is mounted. If nothing is missing: ${release}`;
+    const finding = (isLarge ? wrong : note)('backup-kept', object, text, todo);
+    return about({ key: `backup ${String(sequence)} of ${name} of ${object}` }, finding);
+  });
 }
 
 function missingRepository(records: PlanRecords, { name, protection }: ProjectRecord): Finding[] {

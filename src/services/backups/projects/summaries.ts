@@ -4,7 +4,7 @@ import { codec } from '../../../cluster/state/codec.js';
 import type { Ctx } from '../../../context.js';
 import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
 import { backupKeys } from '../records.js';
-import { failedRun, type Summary, summaryShape } from '../summary.js';
+import { failedRun, summaryShape } from '../summary.js';
 
 const projectSummaryShape = summaryShape.extend({
   name: z.string(),
@@ -12,7 +12,7 @@ const projectSummaryShape = summaryShape.extend({
   id: z.string(),
   /** When (RFC 3339) the repository last had all backups that the schedule requires. */
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
-  /** The last rollback, restore or move that a backup has followed (schedules.ts). */
+  /** The last rollback, restore or move that a backup has followed (../making/due.ts). */
   followedChange: z.string().optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
   drops: z
@@ -27,11 +27,6 @@ const projectSummaryShape = summaryShape.extend({
   rehearsalFailure: failedRun.extend({ lacksRoom: z.boolean().optional() }).optional(),
 });
 export type ProjectBackupSummary = z.infer<typeof projectSummaryShape>;
-
-/** The rehearsal of a project is its proof. */
-export function asSummary(summary: ProjectBackupSummary): Summary {
-  return { ...summary, verifiedAt: summary.rehearsal?.at, verifyFailure: summary.rehearsalFailure };
-}
 
 export const projectBackupsRecord = codec('project backups', {
   node: z.string(),

@@ -41,7 +41,7 @@ import { volumeExtension } from '../../../../src/services/backups/volume-extensi
 import { clusterExtension } from '../../../../src/services/backups/cluster-extension.js';
 import { LostBackups } from '../../../../src/services/backups/watch/lost-backups.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
-import { VerificationSchedules } from '../../../../src/services/backups/watch/verification-schedules.js';
+import { ProofSchedules } from '../../../../src/services/backups/watch/proof-schedules.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
 import { asEngine } from '../../memory-engine.js';
 import { projectsOf } from '../projects/projects.js';
@@ -76,7 +76,7 @@ function configurationWith(files: SavedFile[]): Deployment {
 interface BackupWatch {
   readonly reports: Reports;
   readonly verifications: Verifications;
-  readonly schedules: VerificationSchedules;
+  readonly schedules: ProofSchedules;
   readonly lostBackups: LostBackups;
 }
 
@@ -242,7 +242,7 @@ export class WatchCluster extends UndoCluster {
         { ...parts, engine: asEngine(this.engines[parts.node as Node]) },
         {
           store: stub({ findState: () => Promise.resolve(null) }),
-          tracker: stub({ inspect: () => Promise.resolve(this.#project) }),
+          tracker: stub({ inspect: () => Promise.resolve(this.#project), protectedProjects: () => [] }),
         },
       ),
       summaries: createProjectSummaries({
@@ -257,7 +257,7 @@ export class WatchCluster extends UndoCluster {
     const watch = {
       reports,
       verifications,
-      schedules: new VerificationSchedules(deps, verifications),
+      schedules: new ProofSchedules(deps, verifications, rehearsals),
       lostBackups: new LostBackups(deps, restic),
     };
     if (parts.node === 'one') this.#rehearsals = rehearsals;

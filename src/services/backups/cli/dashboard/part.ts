@@ -16,6 +16,7 @@ import { shareCalls } from '../../../../lib/shared-calls.js';
 import { requireProjectHost } from '../../../projects/cli/front.js';
 import { costOf, maxHoldMsOf } from '../../../snapshots/cli/front.js';
 import type { BackupsMessage } from '../../admin-routes.js';
+import { labelOf } from '../../findings.js';
 import { type FallbackKind, fallbackKindOf } from '../fallback.js';
 import { BACKUP_KINDS, historyOf, listRuns } from './history.js';
 import { backupsOf, factsOn, listRepositories, listSchedules, rehearsalOf } from './schedules.js';
@@ -191,10 +192,10 @@ function notesOf(status: VolumeMessage['status'], fallback: FallbackKind): Parti
   const { backupProblems = [], backupVerifiedAt, lastBackupAt } = status;
   return {
     times: {
-      [LAST_BACKUP.title]: { time: lastBackupAt, problem: backupProblems[0]?.kind },
+      [LAST_BACKUP.title]: { time: lastBackupAt, problem: backupProblems.map(labelOf)[0] },
       [LAST_VERIFICATION.title]: { time: backupVerifiedAt },
     },
-    problems: backupProblems.map(({ text }) => text),
+    problems: backupProblems.map(({ what }) => what),
     fallback: fallback === 'none' ? null : { ...losses[fallback], time: lastBackupAt ?? '' },
   };
 }

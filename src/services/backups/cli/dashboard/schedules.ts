@@ -5,6 +5,7 @@ import { AGE, type Cell, type Listing, type Subject } from '../../../../cli/dash
 import { oldestOf, periodsOf, scheduleOfAll, shareOfVolumes } from '../../../../cli/dashboard/part.js';
 import { span } from '../../../../cli/output/table.js';
 import { few } from '../../../../lib/text.js';
+import { AT_RISK, labelOf } from '../../findings.js';
 import type { ListedPlan, ListedProjectPlan } from '../../plan-list.js';
 import type { RepositoryView } from '../../repositories/repository-service.js';
 import type { ApplicationFacts } from '../../../../cli/application-facts.js';
@@ -86,8 +87,8 @@ export function rehearsalOf(project: ListedProjectPlan | undefined, volumes: rea
 }
 
 function runProblemOf({ status }: VolumeMessage): string | undefined {
-  const kinds = ['damaged', 'verification failed', 'failed', 'lost', 'overdue'];
-  return status.backupProblems?.find(({ kind }) => kinds.includes(kind))?.kind;
+  const problem = status.backupProblems?.find(({ code }) => AT_RISK.includes(code));
+  return problem && labelOf(problem);
 }
 
 export function listRepositories(repositories: readonly RepositoryView[]): Listing {

@@ -11,6 +11,7 @@ import { cli } from '../../../../../src/services/backups/cli/index.js';
 import { MAX_BACKUPS } from '../../../../../src/services/backups/limits.js';
 import type { RepositoryView } from '../../../../../src/services/backups/repositories/repository-service.js';
 import { runAsUser } from '../../../../support/run-as-user.js';
+import { wrong } from '../../../../../src/lib/finding.js';
 import { stub } from '../../../../support/stub.js';
 
 const repositories = [
@@ -24,12 +25,12 @@ const saved = { lastBackupAt: '2026-01-01T00:00:00Z', lastBackupIn: 'cloud' };
 it.each([
   ['none', {}],
   ['server', saved],
-  ['server', { ...saved, backupProblems: [{ kind: 'failed', text: '' }] }],
+  ['server', { ...saved, backupProblems: [wrong('backup-failed', '', '', '')] }],
   ['nearby', { ...saved, lastBackupIn: 'minio' }],
   ['nearby', { ...saved, lastBackupIn: 'box' }],
   ['nearby', { ...saved, lastBackupIn: 'usb', backupRepository: 'cloud' }],
   ['unreliable', { ...saved, lastBackupIn: 'removed' }],
-  ['unreliable', { ...saved, backupProblems: [{ kind: 'verification failed', text: '' }] }],
+  ['unreliable', { ...saved, backupProblems: [wrong('verification-failed', '', '', '')] }],
 ] as const)('the fallback is %s for %j', (fallback, status) => {
   expect(fallbackKindOf(status, repositories, { hostname: 'web1.example.com', address: '10.0.0.1' })).toBe(
     fallback,

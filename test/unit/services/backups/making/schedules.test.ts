@@ -375,7 +375,7 @@ it('keeps the files of a project that is down, and still counts its external vol
 
 async function problemsOf(cluster: BackupCluster): Promise<string[]> {
   const { problems } = backupHealthOf(cluster.plugin('one').deps.records, (await cluster.read('db'))!);
-  return problems.map(({ kind, text }) => `${kind}: ${text}`);
+  return problems.map(({ code, what }) => `${code}: ${what}`);
 }
 
 it('keeps and reports the backup from before a volume has shrunk, until the user releases it', async () => {
@@ -455,7 +455,7 @@ it('reports a damaged repository, and removes nothing until the advice of the re
   cluster.restic.before = () => undefined;
   expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
   expect(cluster.restic.isLocked).toBe(true);
-  expect(await problemsOf(cluster)).toEqual(['damaged: repository main is damaged']);
+  expect(await problemsOf(cluster)).toEqual(['repository-damaged: repository main is damaged']);
   const first = await repair(false);
   expect(first.exitCode).toBe(1);
   expect(first.notes?.join()).toEqual(expect.stringContaining('backup create db'));

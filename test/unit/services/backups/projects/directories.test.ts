@@ -13,6 +13,7 @@ import {
 } from '../../../../../src/services/backups/projects/summaries.js';
 import { chooseBackups } from '../../../../../src/services/backups/restore/choice.js';
 import { withSummary } from '../../../../../src/services/backups/volume-fields.js';
+import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -64,8 +65,7 @@ async function protect(cluster: BackupCluster, changes: Partial<Protection> = {}
 async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void> {
   for (const day of days) {
     vi.setSystemTime(`${day}T01:00:00Z`);
-    const { projectSchedules, schedules } = cluster.making('one');
-    for (const schedule of [projectSchedules, schedules]) await cluster.checkSchedule('one', schedule);
+    await cluster.checkSchedule('one', cluster.making('one').schedules);
   }
 }
 
@@ -178,7 +178,7 @@ async function setBroken(cluster: BackupCluster, isBroken: boolean): Promise<voi
 
 async function checkAt(cluster: BackupCluster, time: string): Promise<void> {
   vi.setSystemTime(time);
-  await cluster.checkSchedule('one', cluster.making('one').projectSchedules);
+  await cluster.checkSchedule('one', cluster.making('one').schedules);
 }
 
 it('keeps and restores the last backup of a working application, for up to a week', async () => {
@@ -552,4 +552,35 @@ it.each([
   operations.awaitEnd = (caller, id) => (id === restore.id ? Promise.resolve(restore) : awaitEnd(caller, id));
   await checkOn(cluster, '2026-03-01');
   expect(daysOf(cluster, 'directory')).toEqual(days);
+});
+
+it('leaves the volume of a protected project to that, until the user gives it a schedule of its own', async () => {
+  const cluster = await start({});
+  const { schedules } = cluster.making('one');
+  const dueOn = (time: string) => {
+    vi.setSystemTime(time);
+    return schedules.subjects().filter((key) => schedules.dueRun(key) !== null);
+  };
+  await protect(cluster, { options: { backup: 'daily:2' } });
+  await checkOn(cluster, '2026-03-01');
+  expect(dueOn('2026-03-02T01:00:00Z')).toEqual(['project shop']);
+  await cluster.on('one', ({ deps }) => updateVolume(ctx, deps, 'db', { backup: 'hourly:2' }));
+  expect(dueOn('2026-03-01T02:00:00Z')).toEqual(['volume db']);
+});
+
+it('backs up the other volumes of a protected project separately after two failures', async () => {
+  const cluster = await start({});
+  await cluster.create('one', 'files', 'pictures');
+  cluster.labels.set('web', { [PROJECT_LABEL]: 'shop' });
+  await cluster.run('one', 'web', 'files');
+  await protect(cluster, { options: { backup: 'daily:2' } });
+  const backUp = cluster.restic.backup.bind(cluster.restic);
+  vi.spyOn(cluster.restic, 'backup').mockImplementation((caller, repository, request) =>
+    request.identity.name === 'db'
+      ? Promise.reject(new RepositoryError('incomplete', 'db is unreadable'))
+      : backUp(caller, repository, request),
+  );
+  await checkOn(cluster, '2026-03-01', '2026-03-02', '2026-03-03');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('03'));
+  expect(cluster.reported.slice(-2)).toEqual(['failed db: db is unreadable', 'ok files']);
 });

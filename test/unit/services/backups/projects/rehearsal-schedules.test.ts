@@ -4,7 +4,7 @@ import type { Operations } from '../../../../../src/operations/operations.js';
 import type { ScheduledAttempt } from '../../../../../src/operations/schedules.js';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { createProjectExtension } from '../../../../../src/services/backups/projects/extension.js';
-import { RehearsalSchedules } from '../../../../../src/services/backups/projects/rehearsal-schedules.js';
+import { ProofSchedules } from '../../../../../src/services/backups/watch/proof-schedules.js';
 import type { RehearsalRequest } from '../../../../../src/services/backups/projects/rehearsal.js';
 import type {
   ProjectBackupSummary,
@@ -42,6 +42,7 @@ const shop: ProjectRecord = {
 function depsWith(summary: Partial<ProjectBackupSummary>) {
   return {
     records: stub<VolumeRecords>({
+      volumes: () => [],
       cache: stub<VolumeRecords['cache']>({ get: () => null, list: () => [] }),
     }),
     summaries: stub<ProjectSummaries>({ known: () => [{ node: 'one', name: 'shop', id: 'id', ...summary }] }),
@@ -56,7 +57,7 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   ['with an old rehearsal', { last, rehearsal: { ...rehearsal, at: LONG_AGO } }, true, /overdue/],
   [
     'after a failure',
-    { last, rehearsal, rehearsalFailure: { at: NOW, reason: 'unhealthy' } },
+    { last, rehearsal, rehearsalFailure: { at: LONG_AGO, reason: 'unhealthy' } },
     true,
     /^its rehearsal failed.*unhealthy$/,
   ],
@@ -64,12 +65,13 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   const deps = depsWith(summary);
   const begun: RehearsalRequest[] = [];
   const operation = stub<OperationRecord>({ id: 'op', state: 'succeeded' });
-  const schedules = new RehearsalSchedules(
+  const schedules = new ProofSchedules(
     stub({
       ...deps,
       projects: stub({ protectedHere: () => [shop] }),
       operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
     }),
+    stub({}),
     stub({
       begin(_ctx, request) {
         begun.push(request);
@@ -150,11 +152,12 @@ describe('without the option backup-verify', () => {
       list: () => repositories.map((one) => stub(one)),
     });
     const deps = { ...depsWith(summary), records: stub<VolumeRecords>({ cache }) };
-    const schedules = new RehearsalSchedules(
+    const schedules = new ProofSchedules(
       stub({ ...deps, projects: stub({ protectedHere: () => [project] }) }),
       stub({}),
+      stub({}),
     );
-    expect(schedules.dueRun('shop') !== null).toBe(isDue);
+    expect(schedules.dueRun('project shop') !== null).toBe(isDue);
     expect(
       createProjectExtension(deps).reportOn!(project).problems.map(({ level }) => level === 'note'),
     ).toEqual(areNotes);

@@ -1,0 +1,56 @@
+/**
+ * A subject is what a user would restore: a project, or a volume. It has one plan and one summary, so each
+ * rule about schedules, problems, retention and proofs is written once.
+ */
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import type { ProjectRecord } from '../projects/front.js';
+import { type BackupPlan, backupPlanOf, type PlanRecords, projectPlanOf } from './backup-plan.js';
+import { knownSummary, type ProjectSummaries } from './projects/summaries.js';
+import { type CachedRecords, knownDefault } from './records.js';
+import type { Summary } from './summary.js';
+import { summaryOf } from './volume-fields.js';
+
+export interface Subject {
+  readonly type: 'volume' | 'project';
+  readonly name: string;
+  readonly id: string;
+  readonly plan: BackupPlan;
+  readonly summary: Summary;
+}
+
+export type SubjectName = Pick<Subject, 'name' | 'type'>;
+
+export function volumeSubject(records: CachedRecords, volume: VolumeRecord): Subject {
+  const plan = backupPlanOf(volume, knownDefault(records));
+  return { type: 'volume', name: volume.name, id: volume.id, plan, summary: summaryOf(volume) };
+}
+
+/** The rehearsal of a project is its proof. */
+export function projectSubject(
+  { records, summaries }: { readonly records: PlanRecords; readonly summaries: ProjectSummaries },
+  project: Pick<ProjectRecord, 'id' | 'name' | 'node' | 'places' | 'protection'>,
+): Subject {
+  const known = knownSummary(summaries, project);
+  const summary = { ...known, verifiedAt: known.rehearsal?.at, verifyFailure: known.rehearsalFailure };
+  return { type: 'project', name: project.name, id: project.id, plan: projectPlanOf(records, project), summary };
+}
+
+/** For example `volume db`. A project can have the name of a volume, so schedules use this as their key. */
+export function objectOf({ name, type }: SubjectName): string {
+  return `${type} ${name}`;
+}
+
+/** Returns the arguments by which the commands `backup ...` name it. */
+export function wordsFor({ name, type }: SubjectName): string[] {
+  return type === 'project' ? ['--project', name] : [name];
+}
+
+/**
+ * True if the last proof has failed, and the user must act. Some projects can never run in a rehearsal, so
+ * one that nobody has asked for counts only after another has worked.
+ */
+export function hasFailedProof({ plan: { rehearsals }, summary }: Subject): boolean {
+  const { verifiedAt, verifyFailure } = summary;
+  if (verifyFailure === undefined || rehearsals === 'ended') return false;
+  return rehearsals !== 'nothing' || (verifiedAt !== undefined && verifyFailure.lacksRoom !== true);
+}
