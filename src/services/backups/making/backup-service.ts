@@ -22,7 +22,7 @@ import type { BackupDeps } from '../deps.js';
 import { knownRetention } from './known-retention.js';
 import type { BackupKind } from './kinds.js';
 import { findProject, type FoundProject } from './projects.js';
-import { type BackupCheckpoint, backupParameters } from './run.js';
+import { type BackupCheckpoint, backupParameters } from './run-state.js';
 import { knownDefault } from '../records.js';
 import { withSummary } from '../volume-fields.js';
 

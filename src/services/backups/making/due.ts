@@ -10,7 +10,7 @@ import type { ProjectRecord } from '../../projects/front.js';
 import { knownSummary } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
-import { isComplete } from './run.js';
+import { isComplete } from './run-volumes.js';
 import { knownDefault } from '../records.js';
 import { backupFields, type BackupFields } from '../volume-fields.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -33,7 +33,10 @@ export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRe
   return isScheduled(records, volume) && isDue(repositories, volumePlanOf(records, volume), last, now);
 }
 
-export function isProjectDue({ records, repositories, summaries }: BackupDeps, project: ProjectRecord): boolean {
+export function isProjectDue(
+  { records, repositories, summaries }: BackupDeps,
+  project: ProjectRecord,
+): boolean {
   const { scheduled } = knownSummary(summaries, project);
   return isDue(repositories, projectPlanOf(records, project), scheduled, new Date());
 }
@@ -42,7 +45,10 @@ export function isProjectDue({ records, repositories, summaries }: BackupDeps, p
  * Names the last rollback, restore and move, unless a backup has followed, or the project is down. Without an
  * extra backup, the newest one would have a state that the user has given up, or the paths of another host.
  */
-export function unfollowedChangeOf({ records, summaries }: BackupDeps, project: ProjectRecord): string | undefined {
+export function unfollowedChangeOf(
+  { records, summaries }: BackupDeps,
+  project: ProjectRecord,
+): string | undefined {
   const { generation = '', hasContainers, rolledBack } = project;
   const change = `${String(generation)} ${rolledBack?.at(-1)?.to ?? ''}`.trim();
   const isFollowed = change === '' || change === knownSummary(summaries, project).followedChange;
@@ -51,7 +57,12 @@ export function unfollowedChangeOf({ records, summaries }: BackupDeps, project: 
     : change;
 }
 
-function isDue(repositories: Repositories, plan: BackupPlan, last: BackupFields['scheduledBackup'], now: Date): boolean {
+function isDue(
+  repositories: Repositories,
+  plan: BackupPlan,
+  last: BackupFields['scheduledBackup'],
+  now: Date,
+): boolean {
   const counts = last !== undefined && last.repositoryId === repositoryOf(repositories, plan)?.id;
   return duePeriods(plan.schedule, counts ? [{ createdAt: last.at, periods }] : [], now).length > 0;
 }

@@ -25,10 +25,11 @@ import {
   backupCheckpoint,
   type BackupParameters,
   backupParameters,
-  BackupRun,
   type RunningBackup,
-  type RunVolume,
-} from './run.js';
+  RunState,
+} from './run-state.js';
+import type { RunVolume } from './run-volumes.js';
+import { backUp, cleanUp, giveUpOpenUpload } from './run.js';
 import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
 import { failureOf, withRetentionEnd } from '../summary.js';
 import { backupFields } from '../volume-fields.js';
@@ -52,8 +53,8 @@ const common = {
 
 /** Returns the kind of operation for a backup that a user has asked for. */
 export function manualBackupKind(deps: BackupDeps): BackupKind {
-  const backUp = (ctx: Ctx, running: RunningBackup) =>
-    new BackupRun(deps, running, 'manual').backUp(ctx, () =>
+  const backUpAll = (ctx: Ctx, running: RunningBackup) =>
+    backUp(ctx, new RunState(deps, running, 'manual'), () =>
       Promise.resolve({
         volumes: running.volumes.map((key) => ({ key })),
         isProjectDue: running.parameters.project !== undefined,
@@ -62,7 +63,7 @@ export function manualBackupKind(deps: BackupDeps): BackupKind {
   return {
     ...common,
     name: 'backup',
-    steps: [{ name: 'backing up', retry: RETRY, run: backUp }],
+    steps: [{ name: 'backing up', retry: RETRY, run: backUpAll }],
     undo: (ctx, running) => undo(ctx, deps, running),
   };
 }
@@ -92,7 +93,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
   const isExtra = followedChange !== undefined;
   const now = new Date(dueAt ?? Date.now());
   const ofProject = await scheduledProject(ctx, deps, running);
-  await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
+  await backUp(ctx, new RunState(deps, running, 'schedule'), async () => {
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
     const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
       (scheduled): RunVolume[] => {
@@ -144,7 +145,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
 
 /** The backup is already saved, so a failure here does not fail the operation. The next run retries. */
 async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
-  const run = new BackupRun(deps, running, 'schedule');
+  const run = new RunState(deps, running, 'schedule');
   let failure: string | null = null;
   let isDamaged = false;
   try {
@@ -170,7 +171,7 @@ async function removeExpired(
   ctx: Ctx,
   deps: BackupDeps,
   running: RunningBackup,
-  run: BackupRun,
+  run: RunState,
 ): Promise<boolean> {
   const { operations, repositories, restic } = deps;
   const repository = await repositories.get(ctx, running.parameters.repository);
@@ -285,9 +286,9 @@ async function acquireDailyPrune(ctx: Ctx, { state }: BackupDeps, repository: Re
 }
 
 async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
-  const run = new BackupRun(deps, running, 'manual');
-  await run.cleanUp(ctx);
-  await run.giveUpOpenUpload(ctx);
+  const run = new RunState(deps, running, 'manual');
+  await cleanUp(ctx, run);
+  await giveUpOpenUpload(ctx, run);
   const { failure, volumes } = running;
   if (failure === null) return;
   await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(failure) }));

@@ -19,7 +19,7 @@ import { isForProject, PROJECT_UNPROTECT } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import { PROJECT_RESTORE } from '../restore/project/request.js';
 import { findProject, projectOfVolume } from './projects.js';
-import type { BackupParameters } from './run.js';
+import type { BackupParameters } from './run-state.js';
 import { backupFields } from '../volume-fields.js';
 import { isScheduled, mayBeDue, repositoryOf, volumePlanOf } from './due.js';
 
