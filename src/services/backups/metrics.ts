@@ -26,7 +26,9 @@ export const backupMetrics: MetricGroup<Pick<BackupsHealth, 'health'>> = {
       backup_failed:
         (failure ?? verifyFailure) !== undefined ||
         problems.some(({ code }) => code === 'repository-damaged' || code === 'backup-lost'),
-      backup_overdue: problems.some(({ code }) => code === 'backup-overdue' || code === 'verification-overdue'),
+      backup_overdue: problems.some(
+        ({ code }) => code === 'backup-overdue' || code === 'verification-overdue',
+      ),
     })),
 };
 

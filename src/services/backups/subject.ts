@@ -32,7 +32,13 @@ export function projectSubject(
 ): Subject {
   const known = knownSummary(summaries, project);
   const summary = { ...known, verifiedAt: known.rehearsal?.at, verifyFailure: known.rehearsalFailure };
-  return { type: 'project', name: project.name, id: project.id, plan: projectPlanOf(records, project), summary };
+  return {
+    type: 'project',
+    name: project.name,
+    id: project.id,
+    plan: projectPlanOf(records, project),
+    summary,
+  };
 }
 
 /** For example `volume db`. A project can have the name of a volume, so schedules use this as their key. */

@@ -24,8 +24,7 @@ export function fallbackKindOf(
 ): FallbackKind {
   if (lastBackupAt === undefined) return 'none';
   const repository = repositories.find(({ name }) => name === lastBackupIn);
-  if (!repository || backupProblems.some(({ code }) => UNRELIABLE.includes(code)))
-    return 'unreliable';
+  if (!repository || backupProblems.some(({ code }) => UNRELIABLE.includes(code))) return 'unreliable';
   return repository.kind === 'directory' || isOwnServer(serverOf(repository.url), storing)
     ? 'nearby'
     : 'server';

@@ -22,7 +22,8 @@ export function partsOf({ records, repositories }: BackupDeps, project: ProjectR
   const places = project.places.filter(({ isLeftOut }) => !isLeftOut);
   return volumeRecordsOf(records, places).filter(
     (volume) =>
-      followsProject(volume) && repositoryOf(repositories, volumePlanOf(records, volume))?.id === repository?.id,
+      followsProject(volume) &&
+      repositoryOf(repositories, volumePlanOf(records, volume))?.id === repository?.id,
   );
 }
 

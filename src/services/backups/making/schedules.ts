@@ -158,7 +158,9 @@ export class BackupSchedules implements Schedule {
 
     const { repository } = projectSubject(deps, project).plan;
     const isAlone = attempt.failures >= MAX_JOINT_FAILURES && volumes.length > 0;
-    const runs = isAlone ? volumes.map((one) => ({ volumes: [one], isAlone })) : [{ volumes, followedChange }];
+    const runs = isAlone
+      ? volumes.map((one) => ({ volumes: [one], isAlone }))
+      : [{ volumes, followedChange }];
     // After a success, the next check finds out whether the operation was for an earlier period.
     let outcome: Outcome = 'postponed';
     for (const run of runs) {

@@ -49,7 +49,9 @@ export function seriesOfDirectories(deps: BackupDeps, project: SeriesProject): S
 }
 
 export function proofsOf(deps: BackupDeps, project: SeriesProject): Proofs {
-  const volumes = volumeRecordsOf(deps.records, project.places).map((one) => volumeSubject(deps.records, one));
+  const volumes = volumeRecordsOf(deps.records, project.places).map((one) =>
+    volumeSubject(deps.records, one),
+  );
   return join([projectSubject(deps, project), ...volumes].map(proofsIn));
 }
 

@@ -9,7 +9,14 @@ import {
   type ProjectExtension,
   type ProjectRecord,
 } from '../../projects/front.js';
-import { backupPlanOf, checkRepositoryOption, type PlanRecords, projectPlanOf, volumeRecordsOf, wantedScheduleOf } from '../backup-plan.js';
+import {
+  backupPlanOf,
+  checkRepositoryOption,
+  type PlanRecords,
+  projectPlanOf,
+  volumeRecordsOf,
+  wantedScheduleOf,
+} from '../backup-plan.js';
 import { withoutExplained } from '../findings.js';
 import { backupProblemsOf, proofProblemsOf } from '../problems.js';
 import { projectSubject } from '../subject.js';
@@ -105,7 +112,10 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
   };
 }
 
-export function projectProblemsOf(deps: Pick<ExtensionDeps, 'records' | 'summaries'>, project: ProjectRecord): Finding[] {
+export function projectProblemsOf(
+  deps: Pick<ExtensionDeps, 'records' | 'summaries'>,
+  project: ProjectRecord,
+): Finding[] {
   const { name, places, protection } = project;
   const subject = projectSubject(deps, project);
   // Otherwise its volumes are the subjects, and it has nothing else to lose.
@@ -113,7 +123,9 @@ export function projectProblemsOf(deps: Pick<ExtensionDeps, 'records' | 'summari
   const ofBackups = hasOwnData ? backupProblemsOf(subject, Date.now()) : [];
   const awaitsFirst = protection !== undefined && subject.plan.schedule.size > 0 && !subject.summary.last;
   // An emptied repository is one problem of all its volumes, not one for each project.
-  const hasLostVolume = volumeRecordsOf(deps.records, places).map(summaryOf).some(({ last, lost }) => lost && !last);
+  const hasLostVolume = volumeRecordsOf(deps.records, places)
+    .map(summaryOf)
+    .some(({ last, lost }) => lost && !last);
   const all = withoutExplained([...proofProblemsOf(subject, Date.now()), ...ofBackups]);
   return [
     ...(awaitsFirst && ofBackups.length === 0 ? [pendingBackup(name)] : []),
