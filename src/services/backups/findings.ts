@@ -1,9 +1,14 @@
-/** Orders and merges the findings about backups, so that one cause is one problem. The command uses it too. */
+/** Orders and merges the findings about backups, so that one cause is one problem. */
 import type { VolumeMessage } from '../../admin/messages.js';
 import type { Code } from '../../lib/finding-codes.js';
 import { about, type Finding } from '../../lib/finding.js';
 import { few } from '../../lib/text.js';
-import type { ListedProjectPlan } from './plan-list.js';
+
+/** The volumes of a project, and the codes of its own problems with backups. */
+export interface ProjectProblems {
+  readonly volumes: readonly string[];
+  readonly problems: readonly Code[];
+}
 
 /** A finding about one volume. Findings with one code and one cause are reported together. */
 interface OfVolume {
@@ -52,7 +57,7 @@ export function withoutExplained(findings: readonly Finding[]): Finding[] {
 /** Returns the findings about the backups of volumes. A project reports the runs that it shares with them. */
 export function backupFindings(
   volumes: readonly VolumeMessage[],
-  projects: readonly Pick<ListedProjectPlan, 'problems' | 'volumes'>[] = [],
+  projects: readonly ProjectProblems[] = [],
 ): Finding[] {
   const all = volumes.flatMap((volume) => {
     const ofProjects = projects.flatMap((one) => (one.volumes.includes(volume.name) ? one.problems : []));

@@ -3,11 +3,11 @@
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { duePeriods, formatSchedule, periods, type Schedule } from '../../lib/time-schedule.js';
-import type { Code } from '../../lib/finding-codes.js';
 import { volumesOf } from '../projects/front.js';
 import { projectProblemsOf } from './projects/extension.js';
 import { backupPlanOf, projectPlanOf, volumeRecordsOf } from './backup-plan.js';
 import type { BackupDeps } from './deps.js';
+import type { ProjectProblems } from './findings.js';
 import { knownSummary, type ProjectBackupSummary } from './projects/summaries.js';
 import { knownDefault } from './records.js';
 import { type AppendOnlyRepository, knownAppendOnly } from './repositories/append-only.js';
@@ -22,13 +22,10 @@ export interface ListedPlan extends Pick<ProjectBackupSummary, 'failure' | 'last
 }
 
 export interface ListedProjectPlan
-  extends ListedPlan, Pick<ProjectBackupSummary, 'rehearsal' | 'rehearsalFailure'> {
+  extends ListedPlan, ProjectProblems, Pick<ProjectBackupSummary, 'rehearsal' | 'rehearsalFailure'> {
   readonly host: string;
   /** Its volumes then follow its schedule, although their records can lag behind. */
   readonly isProtected?: boolean;
-  /** Its openebs volumes, and the codes of its own problems with backups. */
-  readonly volumes: readonly string[];
-  readonly problems: readonly Code[];
 }
 
 export interface PlanList {
