@@ -116,7 +116,8 @@ async function uploadAll(ctx: Ctx, run: RunState, { volumes, positionOf }: RunCh
   if (read?.inspected && files) {
     const last = { id: files.id, repository, at: new Date().toISOString() };
     const key = { id: read.inspected.state.id, name: files.name };
-    await changeSummary(ctx, run.deps, key, (now) => ({ ...now, last, failure: undefined }));
+    const { id: repositoryId } = await run.deps.repositories.get(ctx, repository);
+    await changeSummary(ctx, run.deps, key, (now) => ({ ...now, last, repositoryId, failure: undefined }));
   }
   const reported = volumes.map(({ key }, index): VolumeBackup => {
     return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };

@@ -3,13 +3,16 @@ import { z } from 'zod';
 import { codec } from '../../../cluster/state/codec.js';
 import type { Ctx } from '../../../context.js';
 import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
-import { backupKeys } from '../records.js';
+import { backupKeys, type CachedRecords } from '../records.js';
+import { repositoryRecord } from '../repositories/repository-record.js';
 import { failedRun, summaryShape } from '../summary.js';
 
 const projectSummaryShape = summaryShape.extend({
   name: z.string(),
   /** Of the project. It stays the same on another host. */
   id: z.string(),
+  /** Of the repository that has `last` or `lost`. Another one can get its name. */
+  repositoryId: z.string().optional(),
   /** When (RFC 3339) the repository last had all backups that the schedule requires. */
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
   /** The last rollback, restore or move that a backup has followed (../making/due.ts). */
@@ -33,10 +36,59 @@ export const projectBackupsRecord = codec('project backups', {
   projects: z.array(projectSummaryShape),
 });
 
-export type ProjectSummaries = HostLists<ProjectBackupSummary>;
+/**
+ * Leaves out the backups in a removed repository, which the cluster can no longer restore. That happens when
+ * a summary is read, because only its own host can change it, and that may be down.
+ */
+export class ProjectSummaries extends HostLists<ProjectBackupSummary> {
+  readonly #cache: CachedRecords['cache'];
+  #last: { stored: readonly Known[]; repositories: string; items: readonly Known[] } | undefined;
+
+  constructor(deps: HostListDeps) {
+    super(deps, backupKeys.projectBackups, projectBackupsRecord);
+    this.#cache = deps.cache;
+  }
+
+  override known(): readonly Known[] {
+    const stored = super.known();
+    const repositories = JSON.stringify(this.#cache.list(backupKeys.repositories));
+    if (this.#last?.stored !== stored || this.#last.repositories !== repositories)
+      this.#last = { stored, repositories, items: stored.map((one) => this.#withoutRemoved(one)) };
+    return this.#last.items;
+  }
+
+  override change(
+    ctx: Ctx,
+    name: string,
+    change: (now: ProjectBackupSummary | undefined) => ProjectBackupSummary | undefined,
+  ): Promise<ProjectBackupSummary | undefined> {
+    return super.change(ctx, name, (now) => change(now && this.#withoutRemoved(now)));
+  }
+
+  #withoutRemoved<One extends ProjectBackupSummary>(summary: One): One {
+    const isRemoved = ({ last, lost, repositoryId }: ProjectBackupSummary) => {
+      const name = (last ?? lost)?.repository;
+      if (name === undefined) return false;
+      const entry = this.#cache.get(backupKeys.repository(name));
+      const id = entry && repositoryRecord.decodeOrNull(entry)?.id;
+      return !entry || (id !== undefined && repositoryId !== undefined && id !== repositoryId);
+    };
+    return isRemoved(summary) ? { ...summary, ...FORGOTTEN } : summary;
+  }
+}
+
+type Known = ProjectBackupSummary & { readonly node: string };
+
+const FORGOTTEN = {
+  last: undefined,
+  lost: undefined,
+  lastProven: undefined,
+  drops: undefined,
+  rehearsal: undefined,
+};
 
 export function createProjectSummaries(deps: HostListDeps): ProjectSummaries {
-  return new HostLists(deps, backupKeys.projectBackups, projectBackupsRecord);
+  return new ProjectSummaries(deps);
 }
 
 /** Names one project. */

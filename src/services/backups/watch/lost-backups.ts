@@ -1,13 +1,17 @@
 /**
  * Checks each hour that the repositories still have the last backup of each volume and project of this host.
- * Somebody may have emptied one, and the next scheduled backup can be a week away.
+ * Somebody may have emptied one, and the next scheduled backup can be a week away. In a directory, one file
+ * shows that, so it looks there each minute.
  */
-import type { Ctx } from '../../../context.js';
+import path from 'node:path';
+import { type Ctx, withDeadline } from '../../../context.js';
+import { periodNumber } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
 import type { Catalog } from '../repositories/catalog.js';
-import { hasProblem } from '../restic/restic.js';
+import { parseLocation } from '../restic/location.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
 import type { KnownBackup, Summary } from '../summary.js';
 import { summaryOf, withSummary } from '../volume-fields.js';
 
@@ -15,12 +19,15 @@ type LastBackup = Pick<Summary, 'last' | 'lost'>;
 
 /** A newer backup has just shown that the repository works. */
 const FRESH_MS = 30 * 60_000;
+const DISK_MS = 30_000;
 
 /** Its subjects are the names of the repositories. */
 export class LostBackups implements Schedule {
   readonly what = 'look for the last backups in a repository';
   readonly #deps: BackupDeps;
   readonly #catalog: Catalog;
+  /** By the name of a repository: the hour of its last listing, and whether it lacked the file then. */
+  readonly #listed = new Map<string, { readonly hour?: number; readonly lacksFile: boolean }>();
 
   constructor(deps: BackupDeps, catalog: Catalog) {
     this.#deps = deps;
@@ -31,10 +38,10 @@ export class LostBackups implements Schedule {
     return this.#deps.repositories.known().map(({ name }) => name);
   }
 
-  dueRun(repository: string): DueRun | null {
-    const isOld = ({ at }: KnownBackup) => Math.abs(Date.now() - Date.parse(at)) > FRESH_MS;
-    if (!this.#expectedIn(repository).some(isOld)) return null;
-    return { period: 'hourly', settings: '', run: (ctx) => this.#check(ctx, repository) };
+  dueRun(name: string): DueRun | null {
+    const repository = this.#deps.repositories.known().find((one) => one.name === name);
+    if (repository === undefined || this.#expectedIn(name).length === 0) return null;
+    return { period: 'hourly', settings: '', run: (ctx) => this.#look(ctx, repository) };
   }
 
   /**
@@ -82,7 +89,32 @@ export class LostBackups implements Schedule {
       .filter((backup) => backup.repository === repository);
   }
 
-  async #check(ctx: Ctx, name: string): Promise<Outcome> {
+  async #look(ctx: Ctx, repository: Repository): Promise<Outcome> {
+    const { name } = repository;
+    const expected = this.#expectedIn(name);
+    const now = {
+      hour: periodNumber('hourly', new Date()),
+      lacksFile: await this.#lacksFile(ctx, repository, expected),
+    };
+    const last = this.#listed.get(name) ?? { lacksFile: false };
+    const isOld = ({ at }: KnownBackup) => Math.abs(Date.now() - Date.parse(at)) > FRESH_MS;
+    if (now.lacksFile !== last.lacksFile || (now.hour !== last.hour && expected.some(isOld))) {
+      await this.#check(ctx, name);
+      this.#listed.set(name, now);
+    }
+    return 'postponed';
+  }
+
+  /** Only a hint: this host may reach the directory through another one (../repositories/catalog.ts). */
+  async #lacksFile(ctx: Ctx, { url }: Repository, [backup]: readonly KnownBackup[]): Promise<boolean> {
+    const { allowed, userDisk } = this.#deps;
+    const location = parseLocation(url);
+    if (location.kind !== 'directory' || !backup || !(await allowed.isAllowed(url))) return false;
+    const file = path.join(location.path, 'snapshots', path.basename(backup.id));
+    return (await userDisk.kindOf(withDeadline(ctx, DISK_MS), file)) === 'missing';
+  }
+
+  async #check(ctx: Ctx, name: string): Promise<void> {
     const { records, repositories, summaries } = this.#deps;
     // A backup that ends during the listing may be missing from it.
     const expected = this.#expectedIn(name).map(({ id }) => id);
@@ -90,7 +122,7 @@ export class LostBackups implements Schedule {
       .listAll(ctx, await repositories.get(ctx, name))
       .catch((reason: unknown) => {
         // A server that does not answer proves nothing. The next backup reports it.
-        if (hasProblem(reason, 'missing')) return [];
+        if (hasProblem(reason, 'missing', 'wrong password')) return [];
         throw reason;
       });
     const present = new Set(listed.map(({ id }) => id));
@@ -105,6 +137,5 @@ export class LostBackups implements Schedule {
       await records.change(ctx, volume, (now) => withSummary(now, (one) => ({ ...one, ...changesOf(one) })));
     for (const project of this.#ownProjects().filter(changesOf))
       await summaries.change(ctx, project.name, (now) => now && { ...now, ...changesOf(now) });
-    return 'done';
   }
 }

@@ -237,6 +237,13 @@ export class WatchCluster extends UndoCluster {
       }),
       allowed: stub({
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
+        isAllowed: (url) => this.allowed.isAllowed(url),
+      }),
+      userDisk: stub({
+        kindOf: (_ctx, file) =>
+          Promise.resolve(
+            restic.stored.some(({ backup }) => file.endsWith(`/snapshots/${backup.id}`)) ? 'file' : 'missing',
+          ),
       }),
       projects: projectsOf(
         { ...parts, engine: asEngine(this.engines[parts.node as Node]) },

@@ -1,5 +1,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
+import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
 import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
@@ -55,9 +57,22 @@ it('does not take a backup for lost that ends during the listing', async () => {
   expect(await findingsAt('01:00')).toEqual([]);
 });
 
-it('asks only on the host with the volume, and not right after a backup', () => {
-  setClock('00:10');
-  expect(cluster.watch('one').lostBackups.dueRun('main')).toBeNull();
-  setClock('01:00');
+it('lists once an hour, only on the host with the volume, and not right after a backup', async () => {
+  cluster.restic.calls.length = 0;
+  for (const time of ['00:10', '01:00', '01:01', '01:59']) await findingsAt(time);
+  expect(cluster.restic.calls).toEqual(['listAll']);
   expect(cluster.watch('two').lostBackups.dueRun('main')).toBeNull();
+});
+
+it('notices within a minute that a directory was wiped, and that it is back', async () => {
+  const stored = cluster.restic.stored.splice(0);
+  expect(await findingsAt('00:01')).toEqual([GONE]);
+  cluster.restic.stored.push(...stored);
+  expect(await findingsAt('00:02')).toEqual([]);
+});
+
+it('takes the backups for lost if another repository has replaced theirs on a server', async () => {
+  cluster.repositories[0] = fakeRepository('main', { url: 'rest:http://127.0.0.1/main' });
+  vi.spyOn(cluster.restic, 'listAll').mockRejectedValue(new RepositoryError('wrong password', 'no key fits'));
+  expect(await findingsAt('01:00')).toEqual([GONE]);
 });
