@@ -152,7 +152,10 @@ export function backupRunRoutes(ctx: Ctx, deps: BackupDeps, service: BackupServi
     post('/v1/backup-runs/cost', {
       input: newBackup,
       // Null if that backup runs already.
-      handle: async (request) => ({ cost: await service.estimate(ctx, request) }),
+      handle: async (request) => ({
+        cost: await service.estimate(ctx, request),
+        repositories: service.severalRepositoriesFor(request),
+      }),
     }),
     post('/v1/backup-runs', {
       input: newBackup,

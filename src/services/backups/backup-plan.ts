@@ -71,12 +71,21 @@ export function projectPlanOf(records: PlanRecords, { places, protection }: Plan
   const verification = options['backup-verify'] ?? (schedule.size > 0 ? 'monthly' : 'none');
   return {
     schedule,
-    repository: [options['backup-repo'], defaults?.backupRepository].find(Boolean) ?? '',
+    repository: [repositoryNamesOf(protection)[0], defaults?.backupRepository].find(Boolean) ?? '',
     verification: periods.find((period) => period === verification) ?? null,
     since: [since, firstRepositoryAt(records)].reduce((one, other) => (one > other ? one : other)),
     verificationSince: since,
     rehearsals: rehearsalsOf(options['backup-verify']),
   };
+}
+
+/** Returns the names in the option `backup-repo`. Those after the first are its further repositories. */
+export function repositoryNamesOf(protection: PlannedProject['protection']): string[] {
+  return protection?.options['backup-repo']?.split(',') ?? [];
+}
+
+export function furtherRepositoriesOf({ protection }: Pick<PlannedProject, 'protection'>): string[] {
+  return repositoryNamesOf(protection).slice(1);
 }
 
 function rehearsalsOf(option: string | undefined): NonNullable<BackupPlan['rehearsals']> {

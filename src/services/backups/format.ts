@@ -181,6 +181,8 @@ export const identityShape = z.object({
   rolledBack: tagValue.optional(),
   /** Only for the files of a project: the parts of its run that have lost their files (`formatIds`). */
   emptied: tagValue.optional(),
+  /** Only for the files of a project: it has several repositories, which get their backups in a row. */
+  isOneOfSeveral: z.literal(true).optional(),
 });
 /** Says what a backup contains, and why it was made. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -206,6 +208,7 @@ const HOST_PREFIXES = new Map([
   ['directory', 'directory-'],
 ]);
 const FAILED_RUN_TAG = 'failed-run';
+const SEVERAL_TAG = 'several-repositories';
 const MAX_IDS_IN_TAG = 28;
 
 /**
@@ -291,7 +294,12 @@ export function tagsOf(identity: BackupIdentity): string[] {
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
   );
-  return [OWN_TAG, ...tags, ...(identity.isOfFailedRun ? [FAILED_RUN_TAG] : [])];
+  return [
+    OWN_TAG,
+    ...tags,
+    ...(identity.isOfFailedRun ? [FAILED_RUN_TAG] : []),
+    ...(identity.isOneOfSeveral ? [SEVERAL_TAG] : []),
+  ];
 }
 
 /** Reads the host and the tags of a restic snapshot. Returns null if the plugin has not made it. */
@@ -323,6 +331,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(rolledBack && { rolledBack }),
     ...(emptied && { emptied }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
+    ...(tags.includes(SEVERAL_TAG) && { isOneOfSeveral: true }),
   });
   return parsed.success ? parsed.data : null;
 }

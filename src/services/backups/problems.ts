@@ -26,16 +26,17 @@ const limits: Readonly<Record<Period, { readonly everyMs: number; readonly grace
 
 /** Returns what is wrong with its backups. A failure explains why a backup is late, and comes first. */
 export function backupProblemsOf(subject: Subject, nowMs: number): Finding[] {
-  const { name, plan, summary, type } = subject;
+  const { name, plan, rank, summary, type } = subject;
   const { failure, last, lost, retentionFailure } = summary;
   const object = objectOf(subject);
-  const create = command`docker openebs backup create ${wordsFor(subject)}`;
+  const [where, repo] = rank ? [` in repository ${plan.repository}`, ['--repo', plan.repository]] : ['', []];
+  const create = command`docker openebs backup create ${wordsFor(subject)} ${repo}`;
   const period = periods.find((one) => plan.schedule.has(one));
   const problems: Finding[] = [];
 
   if (failure) {
-    const what = `its backup failed ${describe(failure)}`;
-    const meanwhile = last ? `its last backup is from ${last.at}` : 'it has no backup';
+    const what = `its backup${where} failed ${describe(failure)}`;
+    const meanwhile = last ? `its last backup${where} is from ${last.at}` : `it has no backup${where}`;
     const { project } = failure;
     const retry = project === undefined ? create : command`docker openebs backup create --project ${project}`;
     const end = command`docker openebs volume update ${name} -o backup=none`;
@@ -46,25 +47,24 @@ export function backupProblemsOf(subject: Subject, nowMs: number): Finding[] {
     const key = project === undefined ? object : `volumes of project ${project}`;
     problems.push(about({ key }, wrong('backup-failed', object, what, todo, meanwhile)));
   }
-  if (period === undefined) return problems;
-  if (lost && !last) {
+  if (period && lost && !last) {
     const what = `its last backup is gone: repository ${lost.repository} no longer has that of ${lost.at}`;
     const todo = advice`check that the disk of the repository is mounted, and who can delete there. Then: ${create}`;
     const key = type === 'volume' ? `repository ${lost.repository}` : object;
     problems.push(about({ key }, wrong('backup-lost', object, what, todo)));
   }
-  if (isOverdue(period, last?.at, plan.since, nowMs)) {
-    const what = `its ${period} backup is overdue: ${describeLast(last?.at, nowMs)}`;
+  if (period && isOverdue(period, last?.at, plan.since, nowMs)) {
+    const what = `its ${period} backup${where} is overdue: ${describeLast(last?.at, nowMs)}`;
     const todo = advice`check the host with its data, and "docker openebs operation ls". To see why it fails: ${create}`;
     problems.push(wrong('backup-overdue', object, what, todo));
   }
   // A single failure is not reported: a long backup of another host may have held the repository's lock.
-  if (retentionFailure && retentionFailure.count > 1) {
-    const what = `the removal of its old backups has failed ${String(retentionFailure.count)} times, last ${describe(retentionFailure)}`;
+  if (period && retentionFailure && retentionFailure.count > 1) {
+    const what = `the removal of its old backups${where} has failed ${String(retentionFailure.count)} times, last ${describe(retentionFailure)}`;
     const todo = 'remove the cause before the repository is full. The next scheduled backup tries again';
     problems.push(wrong('retention-failed', object, what, todo));
   }
-  return problems;
+  return rank === 'further' ? problems.map((one) => about({ key: `${one.key}${where}` }, one)) : problems;
 }
 
 /** Returns what is wrong with its verifications or rehearsals, a failure first. */

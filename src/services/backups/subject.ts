@@ -4,8 +4,19 @@
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ProjectRecord } from '../projects/front.js';
-import { type BackupPlan, backupPlanOf, type PlanRecords, projectPlanOf } from './backup-plan.js';
-import { knownSummary, type ProjectSummaries } from './projects/summaries.js';
+import {
+  type BackupPlan,
+  backupPlanOf,
+  furtherRepositoriesOf,
+  type PlanRecords,
+  projectPlanOf,
+} from './backup-plan.js';
+import {
+  furtherResultOf,
+  knownSummary,
+  type ProjectSummaries,
+  type RepositoryResult,
+} from './projects/summaries.js';
 import { type CachedRecords, knownDefault } from './records.js';
 import type { Summary } from './summary.js';
 import { summaryOf } from './volume-fields.js';
@@ -15,8 +26,17 @@ export interface Subject {
   readonly name: string;
   readonly id: string;
   readonly plan: BackupPlan;
-  readonly summary: Summary;
+  readonly summary: Summary & RepositoryResult;
+  /** Only for a project with several repositories, which is a subject in each: whether this is the first. */
+  readonly rank?: 'first' | 'further';
 }
+
+interface SubjectDeps {
+  readonly records: PlanRecords;
+  readonly summaries: ProjectSummaries;
+}
+
+type SubjectProject = Pick<ProjectRecord, 'id' | 'name' | 'node' | 'places' | 'protection'>;
 
 export type SubjectName = Pick<Subject, 'name' | 'type'>;
 
@@ -25,20 +45,29 @@ export function volumeSubject(records: CachedRecords, volume: VolumeRecord): Sub
   return { type: 'volume', name: volume.name, id: volume.id, plan, summary: summaryOf(volume) };
 }
 
-/** The rehearsal of a project is its proof. */
-export function projectSubject(
-  { records, summaries }: { readonly records: PlanRecords; readonly summaries: ProjectSummaries },
-  project: Pick<ProjectRecord, 'id' | 'name' | 'node' | 'places' | 'protection'>,
-): Subject {
+/** Returns a project as the subject in its first repository. Its rehearsal is its proof. */
+export function projectSubject({ records, summaries }: SubjectDeps, project: SubjectProject): Subject {
   const known = knownSummary(summaries, project);
-  const summary = { ...known, verifiedAt: known.rehearsal?.at, verifyFailure: known.rehearsalFailure };
   return {
     type: 'project',
     name: project.name,
     id: project.id,
     plan: projectPlanOf(records, project),
-    summary,
+    summary: { ...known, verifiedAt: known.rehearsal?.at, verifyFailure: known.rehearsalFailure },
+    ...(furtherRepositoriesOf(project).length > 0 && { rank: 'first' }),
   };
+}
+
+/** Returns a project as the subject in each of its further repositories. No schedule proves these. */
+export function furtherSubjects(deps: SubjectDeps, project: SubjectProject): Subject[] {
+  return furtherRepositoriesOf(project).map((repository) => ({
+    type: 'project',
+    name: project.name,
+    id: project.id,
+    plan: { ...projectPlanOf(deps.records, project), repository, verification: null },
+    summary: furtherResultOf(knownSummary(deps.summaries, project), repository),
+    rank: 'further',
+  }));
 }
 
 /** For example `volume db`. A project can have the name of a volume, so schedules use this as their key. */

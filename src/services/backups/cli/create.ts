@@ -1,7 +1,8 @@
 /** The commands that make a backup, and set the default schedule. */
 import type { InputOf } from '../../../admin/contract.js';
+import type { BackupResult } from '../making/backup-service.js';
 import { splitPair } from '../../../lib/text.js';
-import { exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { size, table } from '../../../cli/output/table.js';
@@ -42,28 +43,51 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
     repository: options.repo,
     allowsMissingFiles: options.allowMissingFiles,
   };
-  const { cost } = await admin.post('/v1/backup-runs/cost', request, BEGIN_TIMEOUT_MS);
+  const { cost, repositories } = await admin.post('/v1/backup-runs/cost', request, BEGIN_TIMEOUT_MS);
   const maxHoldMs = cost
     ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
     : UNASKED_HOLD_MS;
-  const { id } = await admin.post('/v1/backup-runs', { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
-  explainInterrupt(context, 'backup', id);
-  await followOperation(context, id, UPLOAD_TIMEOUT_MS);
-  const result = await admin.get('/v1/backup-runs/:id', { id });
-  const { backups, whole } = result;
-  const rows = [...backups, ...(whole ? [{ ...whole, name: '(whole project)' }] : [])].map((one) => [
-    one.id.slice(0, 8),
-    one.name,
-    result.repository,
-    size(one.sizeBytes),
-    size(one.addedBytes),
-  ]);
+  const results: BackupResult[] = [];
+  const failures: string[] = [];
+  for (const repository of repositories.length > 0 ? repositories : [options.repo])
+    try {
+      results.push(await backUp(context, { ...request, repository, maxHoldMs }));
+    } catch (reason) {
+      // One repository that fails does not keep the others from their backups.
+      if (repositories.length === 0 || !(reason instanceof Failure)) throw reason;
+      failures.push(`the backup in repository ${repository ?? ''} has failed: ${reason.message}`);
+    }
+  const [first] = results;
+  if (first === undefined) throw new Failure(exitCodes.failed, failures);
+  const idOf = ({ backups, whole }: BackupResult) => (type === 'project' ? whole?.id : backups[0]?.id);
+  const rows = results.flatMap(({ backups, repository, whole }) =>
+    [...backups, ...(whole ? [{ ...whole, name: '(whole project)' }] : [])].map((one) => [
+      one.id.slice(0, 8),
+      one.name,
+      repository,
+      size(one.sizeBytes),
+      size(one.addedBytes),
+    ]),
+  );
+  const notes = [...new Set(results.flatMap((one) => one.notes)), ...failures];
+  const others = results.slice(1).map((one) => ({ repository: one.repository, id: idOf(one) }));
   return {
-    document: { ...result, id: type === 'project' ? whole?.id : backups[0]?.id },
+    document: { ...first, id: idOf(first), others, notes },
     text: table(['BACKUP', 'VOLUME', 'REPOSITORY', 'SIZE', 'ADDED'], rows),
-    notes: result.notes,
+    notes,
+    exitCode: failures.length === 0 ? exitCodes.ok : exitCodes.failed,
   };
 };
+
+async function backUp(
+  context: CommandContext,
+  request: InputOf<'POST', '/v1/backup-runs'>,
+): Promise<BackupResult> {
+  const { id } = await context.admin.post('/v1/backup-runs', request, BEGIN_TIMEOUT_MS);
+  explainInterrupt(context, 'backup', id);
+  await followOperation(context, id, UPLOAD_TIMEOUT_MS);
+  return context.admin.get('/v1/backup-runs/:id', { id });
+}
 
 export const releaseBackups: Run<
   { readonly always: boolean; readonly project: string | undefined },

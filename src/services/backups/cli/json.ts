@@ -69,6 +69,7 @@ export const newBackupsJson = object({
   id: maybe(string),
   repository: string,
   backups: list(object({ name: string, id: string, sizeBytes: number, addedBytes: number })),
+  others: list(object({ repository: string, id: maybe(string) })),
   notes: messages,
 });
 

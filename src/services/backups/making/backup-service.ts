@@ -13,7 +13,7 @@ import { requireVolume } from '../../../volumes/lookup.js';
 import { runningController } from '../../snapshots/front.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { withReleasedDrops } from '../backup-health.js';
-import { backupPlanOf, projectPlanOf } from '../backup-plan.js';
+import { backupPlanOf, projectPlanOf, repositoryNamesOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { Retention } from '../../../lib/retention.js';
 import type { Backup } from '../format.js';
@@ -89,6 +89,15 @@ export class BackupService {
     const { volumes } = await this.#locate(ctx, request);
     const running = await this.#findRunning(ctx, request, await this.#repositoryFor(ctx, request, volumes));
     return running || volumes.length === 0 ? null : this.#deps.snapshots.estimate(ctx, volumes);
+  }
+
+  /** Returns the names of all repositories that get the backup, if these are several. Otherwise none. */
+  severalRepositoriesFor({ name, repository, type }: NewBackup): string[] {
+    if (type !== 'project' || repository !== undefined) return [];
+    const { node, projects } = this.#deps;
+    const named = projects.owners().filter((one) => one.name === name);
+    const names = repositoryNamesOf((named.find((one) => one.node === node) ?? named[0])?.protection);
+    return names.length > 1 ? names : [];
   }
 
   /**
@@ -221,6 +230,8 @@ export class BackupService {
 
   async #repositoryFor(ctx: Ctx, request: NewBackup, volumes: readonly string[]): Promise<string> {
     const { records, repositories } = this.#deps;
+    const [first] = this.severalRepositoriesFor(request);
+    if (first !== undefined) return (await repositories.get(ctx, first)).name;
     const names = new Set<string>();
     for (const name of volumes) {
       const { repository } = backupPlanOf(

@@ -4,13 +4,13 @@
  */
 import { duePeriods, periods } from '../../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { type BackupPlan, backupPlanOf, projectPlanOf } from '../backup-plan.js';
+import { type BackupPlan, backupPlanOf, furtherRepositoriesOf } from '../backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
-import type { ProjectRecord } from '../../projects/front.js';
-import { knownSummary } from '../projects/summaries.js';
+import { type ProjectRecord, volumesOf } from '../../projects/front.js';
+import type { Subject } from '../subject.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
-import { isComplete } from './run-volumes.js';
+import { isRestoring } from '../../../volumes/records/volume.js';
 import { knownDefault } from '../records.js';
 import { backupFields, type BackupFields } from '../volume-fields.js';
 import type { Repositories } from '../repositories/repositories.js';
@@ -33,28 +33,40 @@ export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRe
   return isScheduled(records, volume) && isDue(repositories, volumePlanOf(records, volume), last, now);
 }
 
-export function isProjectDue(
-  { records, repositories, summaries }: BackupDeps,
-  project: ProjectRecord,
-): boolean {
-  const { scheduled } = knownSummary(summaries, project);
-  return isDue(repositories, projectPlanOf(records, project), scheduled, new Date());
+export function isProjectDue({ repositories }: BackupDeps, { plan, rank, summary }: Subject): boolean {
+  const now = new Date();
+  // `project protect` may have added places. The first repository gets these at once (schedules.ts).
+  const isOutdated =
+    rank === 'further' && (summary.scheduled?.at ?? '') < plan.since && plan.since <= now.toISOString();
+  return isDue(repositories, plan, isOutdated ? undefined : summary.scheduled, now);
 }
 
 /**
  * Names the last rollback, restore and move, unless a backup has followed, or the project is down. Without an
  * extra backup, the newest one would have a state that the user has given up, or the paths of another host.
  */
-export function unfollowedChangeOf(
-  { records, summaries }: BackupDeps,
-  project: ProjectRecord,
-): string | undefined {
+export function unfollowedChangeOf(project: ProjectRecord, { plan, summary }: Subject): string | undefined {
   const { generation = '', hasContainers, rolledBack } = project;
   const change = `${String(generation)} ${rolledBack?.at(-1)?.to ?? ''}`.trim();
-  const isFollowed = change === '' || change === knownSummary(summaries, project).followedChange;
-  return isFollowed || !hasContainers || projectPlanOf(records, project).schedule.size === 0
-    ? undefined
-    : change;
+  const isFollowed = change === '' || change === summary.followedChange;
+  return isFollowed || !hasContainers || plan.schedule.size === 0 ? undefined : change;
+}
+
+/**
+ * Returns the project that sends the volume to this further repository, if any. The record of a volume tells
+ * only of its own repository, and the project has the results in the others.
+ */
+export function senderOf(
+  deps: BackupDeps,
+  volume: VolumeRecord,
+  repository: string,
+): ProjectRecord | undefined {
+  const sender = deps.projects
+    .owners()
+    .find((one) => furtherRepositoriesOf(one).includes(repository) && volumesOf(one).includes(volume.name));
+  return sender && repositoryOf(deps.repositories, volumePlanOf(deps.records, volume))?.name !== repository
+    ? sender
+    : undefined;
 }
 
 function isDue(
@@ -65,4 +77,14 @@ function isDue(
 ): boolean {
   const counts = last !== undefined && last.repositoryId === repositoryOf(repositories, plan)?.id;
   return duePeriods(plan.schedule, counts ? [{ createdAt: last.at, periods }] : [], now).length > 0;
+}
+
+/** False while a clone, a restore or an import has not given the volume all of its files. */
+export function isComplete(volume: VolumeRecord): boolean {
+  return (
+    volume.status === 'ready' &&
+    volume.cloning === undefined &&
+    volume.populating === undefined &&
+    !isRestoring(volume)
+  );
 }

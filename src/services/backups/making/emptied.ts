@@ -7,6 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { allSharpDrops, type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { roundSize } from '../../../lib/size.js';
 import type { Project } from '../../projects/front.js';
+import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { isRolledBack } from '../defects.js';
 import { type Backup, dataBytesOf, emptiedAmong } from '../format.js';
@@ -44,6 +45,8 @@ export async function reportEmptied(
     const [before, firstEmptied] = [relevant[index], relevant[index + 1]];
     if (!before || !hasLostFiles(before, after) || isReleased(deps, summary, after, firstEmptied)) continue;
     losses.push({ before, after });
+    // Releases count by the sequence numbers in the first repository, which reports the loss too.
+    if (furtherRepositoriesOf(state).includes(repository.name)) continue;
     // The schedule of a volume reports its drops itself.
     if (after.type === 'volume' && after.kind === 'schedule') continue;
     const sequence = after.sequence ?? Math.max(0, ...earlier.map((one) => one.sequence ?? 0)) + 1;

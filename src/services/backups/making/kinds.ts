@@ -8,10 +8,10 @@ import { expiredOf } from '../../../lib/retention.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { few } from '../../../lib/text.js';
 import { duePeriods, periodNumber, periods } from '../../../lib/time-schedule.js';
-import { changeSummary, knownSummary, type ProjectBackupSummary } from '../projects/summaries.js';
+import { changeSummary, knownSummary } from '../projects/summaries.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
-import { backupPlanOf, projectPlanOf } from '../backup-plan.js';
+import { backupPlanOf, furtherRepositoriesOf, projectPlanOf } from '../backup-plan.js';
 import { type Backup, emptiedAmong } from '../format.js';
 import { describeLoss } from './emptied.js';
 import { forgetExpired } from '../repositories/append-only.js';
@@ -93,7 +93,8 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
   const isExtra = followedChange !== undefined;
   const now = new Date(dueAt ?? Date.now());
   const ofProject = await scheduledProject(ctx, deps, running);
-  await backUp(ctx, new RunState(deps, running, 'schedule'), async () => {
+  const run = new RunState(deps, running, 'schedule');
+  await backUp(ctx, run, async () => {
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
     const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
       (scheduled): RunVolume[] => {
@@ -103,7 +104,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
       },
     );
     if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null };
-    const directories = seriesOfDirectories(deps, ofProject);
+    const directories = seriesOfDirectories(deps, ofProject, repository);
     const positions = new Map(
       directories.map((one) => [one.name, dueBackup(earlier, one, now, true, isExtra)]),
     );
@@ -130,12 +131,12 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
   if (ofProject)
-    await changeSummary(ctx, deps, ofProject, (summary) => ({
+    await run.changeResult(ctx, (summary) => ({
       ...summary,
       scheduled: scheduledBackup,
       ...(isExtra && { followedChange }),
     }));
-  for (const volume of running.volumes)
+  for (const volume of running.volumes.filter((one) => run.isInRecordOf(one)))
     await deps.records
       .change(ctx, volume, (record) => backupFields.with(record, { scheduledBackup }))
       .catch((reason: unknown) => {
@@ -148,6 +149,7 @@ async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
   const run = new RunState(deps, running, 'schedule');
   let failure: string | null = null;
   let isDamaged = false;
+  const volumes = running.volumes.filter((one) => run.isInRecordOf(one));
   try {
     if (!(await removeExpired(ctx, deps, running, run))) return;
   } catch (err) {
@@ -157,13 +159,13 @@ async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
     await run.note(ctx, [`old backups stay: ${message}`]);
     // An append-only repository refuses deletions by design, so that is not a failure.
     if (!hasProblem(err, 'append-only')) failure = message;
-    // Volumes record the damage of their repository. A project with only directories has none.
+    // Volumes record the damage of their own repository. A project may have none there.
     isDamaged = hasProblem(err, 'damaged');
-    if (isDamaged && running.volumes.length === 0)
-      await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(message) }));
+    if (isDamaged && volumes.length === 0)
+      await run.changeResult(ctx, (now) => ({ ...now, failure: failureOf(message) }));
   }
-  await deps.reports.retentionEnded(ctx, running.volumes, failure);
-  await changeProject(ctx, deps, running, (now) => withRetentionEnd(now, isDamaged ? null : failure));
+  await deps.reports.retentionEnded(ctx, volumes, failure);
+  await run.changeResult(ctx, (now) => withRetentionEnd(now, isDamaged ? null : failure));
 }
 
 /** Returns false if the removal was skipped: this run made no backup, or a restore is running. */
@@ -178,14 +180,17 @@ async function removeExpired(
   const all = await restic.list(ctx, repository, { isInUse: true });
   // Only a new backup makes an old one expire.
   if (!all.some((backup) => backup.run === run.id)) return false;
-  for (const one of await scheduledVolumes(ctx, deps, running, repository))
-    await deps.reports.dropsFound(ctx, { id: one.source, name: one.name }, repository, dropsOf(all, one));
+  for (const one of await scheduledVolumes(ctx, deps, running, repository)) {
+    const key = { id: one.source, name: one.name };
+    if (run.isInRecordOf(key)) await deps.reports.dropsFound(ctx, key, repository, dropsOf(all, one));
+  }
   const project = await scheduledProject(ctx, deps, running);
-  if (project) await reportDrops(ctx, deps, project, all);
+  if (project && !furtherRepositoriesOf(project).includes(repository.name))
+    await reportDrops(ctx, deps, project, repository, all);
   // In a damaged repository, an old backup may be the only one that can be restored.
   await deps.integrity.check(ctx, repository);
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
-  const series = [...volumes, ...(project ? seriesOfDirectories(deps, project) : [])];
+  const series = [...volumes, ...(project ? seriesOfDirectories(deps, project, repository) : [])];
   const unverified = series.filter(({ proofs }) => proofs.hasFailed).map(({ name }) => name);
   if (unverified.length > 0)
     await run.note(ctx, [`old backups of ${few(unverified)} stay, because a verification has failed`]);
@@ -230,13 +235,14 @@ async function reportDrops(
   ctx: Ctx,
   deps: BackupDeps,
   project: SeriesProject,
+  repository: Repository,
   all: readonly Backup[],
 ): Promise<void> {
   const isLarge = ({ after, before }: Decline<Backup>) =>
     isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
   const known = knownSummary(deps.summaries, project).drops ?? [];
   const emptied = emptiedAmong(all);
-  const drops = seriesOfDirectories(deps, project).flatMap((series) => {
+  const drops = seriesOfDirectories(deps, project, repository).flatMap((series) => {
     const { lineage, name } = series;
     const found = dropsOf(all, series);
     const last = found.at(-1);
@@ -268,7 +274,7 @@ async function scheduledVolumes(
   const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
   return found.flatMap((volume, index) =>
     volume && volume.id === running.volumes[index]?.id
-      ? seriesOfVolume(deps, volume, backupPlanOf(volume, defaults).schedule, repository.id)
+      ? seriesOfVolume(deps, volume, backupPlanOf(volume, defaults).schedule, repository)
       : [],
   );
 }
@@ -289,19 +295,9 @@ async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise
   const run = new RunState(deps, running, 'manual');
   await cleanUp(ctx, run);
   await giveUpOpenUpload(ctx, run);
-  const { failure, volumes } = running;
+  const { failure } = running;
   if (failure === null) return;
-  await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(failure) }));
+  const volumes = running.volumes.filter((one) => run.isInRecordOf(one));
+  await run.changeResult(ctx, (now) => ({ ...now, failure: failureOf(failure) }));
   await deps.reports.backupFailed(ctx, { volumes, reason: failure, project: running.parameters.project });
-}
-
-async function changeProject(
-  ctx: Ctx,
-  deps: BackupDeps,
-  { parameters: { project } }: RunningBackup,
-  change: (now: ProjectBackupSummary) => ProjectBackupSummary,
-): Promise<void> {
-  if (project === undefined) return;
-  const state = await deps.projects.findState(project).catch(() => null);
-  if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, change);
 }

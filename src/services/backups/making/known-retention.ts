@@ -1,10 +1,11 @@
 /** Applies the rules of retention.ts to a whole repository, with the schedules that the records have. */
 import type { Retention } from '../../../lib/retention.js';
-import { type BackupPlan, projectPlanOf } from '../backup-plan.js';
+import type { BackupPlan } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import { repositoryOf, volumePlanOf } from './due.js';
+import { furtherSubjects, projectSubject } from '../subject.js';
+import { repositoryOf, senderOf, volumePlanOf } from './due.js';
 import { backupRetention, isOfScheduledFiles, type Series } from './retention.js';
 import { proofsOf, seriesOfDirectories, seriesOfVolume } from './series.js';
 
@@ -32,8 +33,10 @@ function* seriesIn(deps: BackupDeps, repository: Repository): Generator<Series> 
     plan.schedule.size > 0 && repositoryOf(repositories, plan)?.id === repository.id;
   for (const volume of records.volumes()) {
     const plan = volumePlanOf(records, volume);
-    if (applies(plan)) yield seriesOfVolume(deps, volume, plan.schedule, repository.id);
+    if (applies(plan) || (plan.schedule.size > 0 && senderOf(deps, volume, repository.name)))
+      yield seriesOfVolume(deps, volume, plan.schedule, repository);
   }
   for (const project of projects.owners())
-    if (applies(projectPlanOf(records, project))) yield* seriesOfDirectories(deps, project);
+    if ([projectSubject(deps, project), ...furtherSubjects(deps, project)].some(({ plan }) => applies(plan)))
+      yield* seriesOfDirectories(deps, project, repository);
 }

@@ -10,7 +10,7 @@ import type { Ctx } from '../../../context.js';
 import { formatSchedule } from '../../../lib/time-schedule.js';
 import type { ProjectRecord } from '../../projects/front.js';
 import { withChangedPlan } from '../backup-health.js';
-import { projectPlanOf, volumeRecordsOf } from '../backup-plan.js';
+import { projectPlanOf, repositoryNamesOf, volumeRecordsOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
 import { repositoryOf, volumePlanOf } from './due.js';
@@ -38,7 +38,7 @@ export function outdatedVolumesOf(
     if (volume === null) return [];
     const now = backupFields.of(volume);
     const backupSchedule = (!isLeftOut && formatSchedule(plan.schedule)) || 'none';
-    const backupRepository = project.protection?.options['backup-repo'] ?? now.backupRepository;
+    const backupRepository = repositoryNamesOf(project.protection)[0] ?? now.backupRepository;
     const isCurrent = now.backupSchedule === backupSchedule && now.backupRepository === backupRepository;
     return (isLeftOut || followsProject(volume)) && !isCurrent
       ? [[volume, { backupSchedule, backupRepository, scheduleOfProject: backupSchedule }] as const]

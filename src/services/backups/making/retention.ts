@@ -46,6 +46,8 @@ export interface Series extends Pick<BackupIdentity, 'lineage' | 'name'> {
   readonly schedule: Schedule;
   /** The user has released the sharp drops before the backup with this sequence number. */
   readonly releasedUpTo: number;
+  /** In a further repository, which has other sequence numbers: and those before this time, RFC 3339. */
+  readonly releasedAt?: string | undefined;
   /** That of the volume, or of the directory's project. */
   readonly summary: Pick<Summary, 'failure' | 'last'>;
   readonly proofs: Proofs;
@@ -148,7 +150,8 @@ function seriesRetention(all: readonly Backup[], scheduled: Series, defects: Def
     return defects.get(backup) === 'rolled back' ? asRolledBack(backup) : amongAll(backup);
   };
   // The last backup before a drop may have a defect. Then the last sound one stays too.
-  const aroundDrops = [series, sound].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
+  const open = unreleased(series, scheduled);
+  const aroundDrops = [open, open.filter((backup) => !defects.has(backup))].flatMap(keptForDrops);
   return applyRules(series, [
     keepIf('newest', (backup) => backup === series.at(-1)),
     bySchedule,
@@ -258,8 +261,9 @@ function replaces(later: Backup, earlier: Backup): boolean {
   return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
 }
 
-function unreleased(series: readonly Backup[], { releasedUpTo }: Series): Backup[] {
-  return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
+function unreleased(series: readonly Backup[], { releasedAt = '', releasedUpTo }: Series): Backup[] {
+  const seen = series.findLast(({ time }) => Date.parse(time) <= Date.parse(releasedAt));
+  return series.filter(({ sequence = 0 }) => sequence >= Math.max(releasedUpTo, seen?.sequence ?? 0));
 }
 
 /** Returns the scheduled backups of a volume, the oldest first. */

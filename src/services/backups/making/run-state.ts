@@ -2,10 +2,13 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { RunningOperation } from '../../../operations/operation.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isProjectName } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { BackupIdentity } from '../format.js';
+import { changeResult, type RepositoryResult } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';
+import { senderOf } from './due.js';
 import { usingHostShape } from './labeled-containers.js';
 import { OpenUpload } from './open-uploads.js';
 
@@ -85,6 +88,21 @@ export class RunState {
 
   save(ctx: Ctx, changes: Partial<BackupCheckpoint>): Promise<void> {
     return this.operation.saveCheckpoint(ctx, changes);
+  }
+
+  /** False for a volume that its project sends to a further repository. */
+  isInRecordOf({ name }: VolumeKey): boolean {
+    const { project, repository } = this.operation.parameters;
+    const volume = this.deps.records.readableVolume(name);
+    return project === undefined || volume === null || !senderOf(this.deps, volume, repository);
+  }
+
+  /** Changes the result of its project in its repository, if this host has such a project. */
+  async changeResult(ctx: Ctx, change: (now: RepositoryResult) => RepositoryResult): Promise<void> {
+    const { project: name, repository } = this.operation.parameters;
+    if (name === undefined) return;
+    const state = await this.deps.projects.findState(name).catch(() => null);
+    if (state) await changeResult(ctx, this.deps, { ...state, name }, repository, change);
   }
 
   /** Adds lines to the remarks of the operation. */

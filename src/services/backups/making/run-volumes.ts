@@ -14,11 +14,11 @@ import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { keyOf, requireVolume } from '../../../volumes/lookup.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
-import { isRestoring } from '../../../volumes/records/volume.js';
 import { isProjectName } from '../../projects/front.js';
 import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/front.js';
 import { lineageOf } from '../backup-plan.js';
 import type { Backup, BackupIdentity } from '../format.js';
+import { isComplete } from './due.js';
 import { prepareContainers, resumeContainers, usingHostsOf } from './labeled-containers.js';
 import type { SeriesPosition } from './retention.js';
 import type { RunState } from './run-state.js';
@@ -143,14 +143,4 @@ export async function releaseVolumes(ctx: Ctx, run: RunState): Promise<void> {
     await run.save(ctx, { hosts: [] });
   }
   await run.operation.release(ctx);
-}
-
-/** False while a clone, a restore or an import has not given the volume all of its files. */
-export function isComplete(volume: VolumeRecord): boolean {
-  return (
-    volume.status === 'ready' &&
-    volume.cloning === undefined &&
-    volume.populating === undefined &&
-    !isRestoring(volume)
-  );
 }

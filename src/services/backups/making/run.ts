@@ -9,8 +9,8 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
+import { repositoryNamesOf } from '../backup-plan.js';
 import { type Backup, formatIds, formatSpans } from '../format.js';
-import { changeSummary } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/backup-reports.js';
 import { describeLoss, reportEmptied } from './emptied.js';
@@ -115,14 +115,18 @@ async function uploadAll(ctx: Ctx, run: RunState, { volumes, positionOf }: RunCh
   });
   if (read?.inspected && files) {
     const last = { id: files.id, repository, at: new Date().toISOString() };
-    const key = { id: read.inspected.state.id, name: files.name };
     const { id: repositoryId } = await run.deps.repositories.get(ctx, repository);
-    await changeSummary(ctx, run.deps, key, (now) => ({ ...now, last, repositoryId, failure: undefined }));
+    await run.changeResult(ctx, (now) => ({ ...now, last, repositoryId, failure: undefined }));
   }
   const reported = volumes.map(({ key }, index): VolumeBackup => {
     return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
   });
-  await run.deps.reports.backedUp(ctx, project ?? volumes[0]?.key.name ?? '', reported);
+  const subject = `${project ?? volumes[0]?.key.name ?? ''}${files?.isOneOfSeveral ? ` in repository ${repository}` : ''}`;
+  await run.deps.reports.backedUp(
+    ctx,
+    subject,
+    reported.filter(({ volume }) => run.isInRecordOf(volume)),
+  );
 }
 
 /** An unreadable project file must not prevent the backup of the volumes. */
@@ -167,6 +171,7 @@ async function uploadProject(
       health,
       rolledBack: formatSpans(inspected?.state.rolledBack),
       emptied: formatIds(emptied),
+      ...(repositoryNamesOf(inspected?.state.protection).length > 1 && { isOneOfSeveral: true }),
       ...run.failureMark,
     },
     files: filesOfProject({

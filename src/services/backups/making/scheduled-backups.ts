@@ -36,6 +36,8 @@ export interface DueProject {
   readonly project: string;
   /** Empty: the default one. */
   readonly repository: string;
+  /** It is not the project's first one. The run then takes each volume that has a schedule. */
+  readonly isFurther?: boolean;
   /** Those that its schedule has found due. */
   readonly volumes: readonly string[];
   /** Leaves out its other volumes. */
@@ -96,13 +98,15 @@ export class ScheduledBackups {
   /** Begins the backup of a project of this host, or returns the one that is running. */
   beginForProject(ctx: Ctx, due: DueProject): Promise<OperationRecord> {
     const { maxHoldMs, node, operations, repositories } = this.#deps;
-    const { followedChange, isAlone = false, parent, project } = due;
+    const { followedChange, isAlone = false, isFurther = false, parent, project } = due;
     return this.#locks.run('', ctx.signal, async () => {
       const running = await this.#runningFor(ctx, project);
       if (running) return running;
       const [repository, now] = [await repositories.get(ctx, due.repository), new Date()];
       const joins = (name: string) =>
-        !isAlone && this.#joinsProjectBackup(name, repository, now, followedChange !== undefined);
+        isFurther
+          ? this.#hasSchedule(name)
+          : !isAlone && this.#joinsProjectBackup(name, repository, now, followedChange !== undefined);
       const { volumes } = await findProject(ctx, this.#deps, project);
       return operations.begin(ctx, this.#kind, {
         subject: project,
@@ -165,6 +169,11 @@ export class ScheduledBackups {
     return (await operations.running(ctx)).find(
       (one) => REPLACING_KINDS.includes(one.kind) && one.node === node && isForProject(one, project),
     );
+  }
+
+  #hasSchedule(name: string): boolean {
+    const volume = this.#deps.records.readableVolume(name);
+    return volume !== null && isScheduled(this.#deps.records, volume);
   }
 
   #joinsProjectBackup(name: string, repository: Repository, now: Date, isExtra = false): boolean {

@@ -9,6 +9,7 @@
  * - The clock of this host says what is due, also if another host runs the backup. With two clocks that
  *   differ, the backup could be repeated endlessly.
  * - A host that was off makes one backup, not all that it has missed.
+ * - A project has a run and a pause after failures for each of its repositories.
  * - The schedule of a project comes from the files of this host, because any host can write a record.
  */
 import type { Parent } from '../../../cluster/state/operation-record.js';
@@ -19,10 +20,11 @@ import { formatSchedule } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule, ScheduledAttempt } from '../../../operations/schedules.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import { isForProject, type ProjectRecord, volumesOf } from '../../projects/front.js';
+import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
-import { changeSummary } from '../projects/summaries.js';
+import { changeResult } from '../projects/summaries.js';
 import { knownRepositoryNames } from '../records.js';
-import { objectOf, projectSubject, type Subject, volumeSubject } from '../subject.js';
+import { furtherSubjects, objectOf, projectSubject, type Subject, volumeSubject } from '../subject.js';
 import { failureOf } from '../summary.js';
 import { isProjectDue, mayBeDue, repositoryOf, unfollowedChangeOf } from './due.js';
 import { outdatedVolumesOf, partsOf, passOnSchedule } from './project-volumes.js';
@@ -57,14 +59,17 @@ export class BackupSchedules implements Schedule {
     const { node, records } = this.#deps;
     const volumes = records.volumes().filter((volume) => isControlledBy(volume, node));
     return [
-      ...this.#protected().map(({ name }) => objectOf({ type: 'project', name })),
+      ...this.#protected().flatMap((project) => {
+        const key = objectOf({ type: 'project', name: project.name });
+        return [key, ...furtherRepositoriesOf(project).map((repository) => `${key} ${repository}`)];
+      }),
       ...volumes.map(({ name }) => objectOf({ type: 'volume', name })),
     ];
   }
 
   dueRun(key: string): DueRun | null {
-    const [type, name = ''] = key.split(' ');
-    const due = type === 'project' ? this.#dueProject(name) : this.#dueVolume(name);
+    const [type, name = '', further] = key.split(' ');
+    const due = type === 'project' ? this.#dueProject(name, further) : this.#dueVolume(name);
     if (due === null) return null;
     const { id, plan } = due.subject;
     const repository = repositoryOf(this.#deps.repositories, plan);
@@ -86,11 +91,12 @@ export class BackupSchedules implements Schedule {
     if (inspected === null) return null;
     const { node } = deps;
     const project = { ...inspected.state, name, node, hasContainers: true, places: [...inspected.places] };
-    const { repository, schedule } = projectSubject(deps, project).plan;
+    const subject = projectSubject(deps, project);
+    const { repository, schedule } = subject.plan;
     if (schedule.size === 0) return null;
     await passOnSchedule(ctx, deps, project);
-    const volumes = this.#dueParts(project);
-    if (volumes.length === 0 && !isProjectDue(deps, project)) return null;
+    const volumes = this.#dueParts(project, subject);
+    if (volumes.length === 0 && !isProjectDue(deps, subject)) return null;
     return this.#backups.beginForProject(ctx, { project: name, repository, volumes, parent });
   }
 
@@ -99,22 +105,30 @@ export class BackupSchedules implements Schedule {
     return knownRepositoryNames(records).length > 0 ? projects.protectedHere() : [];
   }
 
-  #dueProject(name: string): Due | null {
+  /** @param further the name of a further repository; by default its first one */
+  #dueProject(name: string, further?: string): Due | null {
     const deps = this.#deps;
     const project = this.#protected().find((one) => one.name === name);
     if (project === undefined) return null;
-    const change = unfollowedChangeOf(deps, project);
-    const hasWork = outdatedVolumesOf(deps, project).length + this.#dueParts(project).length > 0;
-    if (!hasWork && !isProjectDue(deps, project) && change === undefined) return null;
+    const subject =
+      further === undefined
+        ? projectSubject(deps, project)
+        : furtherSubjects(deps, project).find(({ plan }) => plan.repository === further);
+    if (subject === undefined) return null;
+    const change = unfollowedChangeOf(project, subject);
+    const hasWork = outdatedVolumesOf(deps, project).length + this.#dueParts(project, subject).length > 0;
+    if (!hasWork && !isProjectDue(deps, subject) && change === undefined) return null;
     const pools = partsOf(deps, project).map(({ id, replicas }) => [id, replicas[0].pool]);
     return {
-      subject: projectSubject(deps, project),
+      subject,
       settings: [project.protection?.since, pools, change],
-      run: (ctx, attempt) => this.#backUpProject(ctx, project, attempt),
+      run: (ctx, attempt) => this.#backUpProject(ctx, project, subject, attempt),
     };
   }
 
-  #dueParts(project: ProjectRecord): string[] {
+  /** In a further repository, all volumes are due with their project. */
+  #dueParts(project: ProjectRecord, { rank }: Subject): string[] {
+    if (rank === 'further') return [];
     const due = partsOf(this.#deps, project).filter((volume) => mayBeDue(this.#deps, volume, new Date()));
     return due.map(({ name }) => name);
   }
@@ -142,12 +156,17 @@ export class BackupSchedules implements Schedule {
     );
   }
 
-  async #backUpProject(ctx: Ctx, project: ProjectRecord, attempt: ScheduledAttempt): Promise<Outcome> {
+  async #backUpProject(
+    ctx: Ctx,
+    project: ProjectRecord,
+    subject: Subject,
+    attempt: ScheduledAttempt,
+  ): Promise<Outcome> {
     const deps = this.#deps;
     await passOnSchedule(ctx, deps, project);
-    const volumes = this.#dueParts(project);
-    const isDue = volumes.length > 0 || isProjectDue(deps, project);
-    const followedChange = unfollowedChangeOf(deps, project);
+    const volumes = this.#dueParts(project, subject);
+    const isDue = volumes.length > 0 || isProjectDue(deps, subject);
+    const followedChange = unfollowedChangeOf(project, subject);
     if (!isDue && followedChange === undefined) return 'done';
     // `project protect` may still be converting the places, or a restore replacing them. A move runs on
     // another host, and only an extra backup waits for that: the host may be lost.
@@ -156,16 +175,18 @@ export class BackupSchedules implements Schedule {
     );
     if (running.some((one) => one.node === deps.node || !isDue)) return 'postponed';
 
-    const { repository } = projectSubject(deps, project).plan;
+    const { repository } = subject.plan;
     const isAlone = attempt.failures >= MAX_JOINT_FAILURES && volumes.length > 0;
     const runs = isAlone
       ? volumes.map((one) => ({ volumes: [one], isAlone }))
       : [{ volumes, followedChange }];
     // After a success, the next check finds out whether the operation was for an earlier period.
     let outcome: Outcome = 'postponed';
+    const due = { project: project.name, repository, isFurther: subject.rank === 'further' };
     for (const run of runs) {
-      const { id } = await this.#backups.beginForProject(ctx, { project: project.name, repository, ...run });
-      if ((await this.#awaitEnd(ctx, id, attempt)).state !== 'succeeded') outcome = 'failed';
+      const { id } = await this.#backups.beginForProject(ctx, { ...due, ...run });
+      if ((await this.#awaitEnd(ctx, id, due.isFurther ? undefined : attempt)).state !== 'succeeded')
+        outcome = 'failed';
     }
     return outcome;
   }
@@ -178,7 +199,8 @@ export class BackupSchedules implements Schedule {
     return this.#dueVolume(volume.name) === null ? 'done' : 'postponed';
   }
 
-  async #awaitEnd(ctx: Ctx, id: string, { failAlso }: ScheduledAttempt): Promise<OperationRecord> {
+  /** @param attempt makes the volumes of a failed run pause too */
+  async #awaitEnd(ctx: Ctx, id: string, attempt?: ScheduledAttempt): Promise<OperationRecord> {
     const { operations, records } = this.#deps;
     const ended = await operations.awaitEnd(ctx, id, (now) => {
       if (canRunBackups(this.#deps, now.node)) return;
@@ -188,7 +210,7 @@ export class BackupSchedules implements Schedule {
     for (const { name } of ended.volumes) {
       // The run has written its time into these records, which say what is due.
       await records.fetch(ctx, name);
-      if (ended.state !== 'succeeded') failAlso(objectOf({ type: 'volume', name }));
+      if (ended.state !== 'succeeded') attempt?.failAlso(objectOf({ type: 'volume', name }));
     }
     return ended;
   }
@@ -200,11 +222,15 @@ export class BackupSchedules implements Schedule {
   async #reportFailure(ctx: Ctx, subject: Subject, err: unknown): Promise<Outcome> {
     ctx.signal.throwIfAborted();
     ctx.log.warn({ subject: objectOf(subject), err }, 'cannot make a scheduled backup');
-    const { id, name, type } = subject;
+    const { id, name, plan, type } = subject;
+    const protection = this.#protected().find((one) => one.name === name)?.protection;
     const reason = AppError.from(err).message;
     const reporting =
       type === 'project'
-        ? changeSummary(ctx, this.#deps, subject, (now) => ({ ...now, failure: failureOf(reason) }))
+        ? changeResult(ctx, this.#deps, { id, name, protection }, plan.repository, (now) => ({
+            ...now,
+            failure: failureOf(reason),
+          }))
         : this.#deps.reports.backupFailed(ctx, { volumes: [{ id, name }], reason });
     return reporting.then(
       () => 'failed',

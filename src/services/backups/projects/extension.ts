@@ -12,6 +12,7 @@ import {
 import {
   backupPlanOf,
   checkRepositoryOption,
+  furtherRepositoriesOf,
   type PlanRecords,
   projectPlanOf,
   volumeRecordsOf,
@@ -19,7 +20,7 @@ import {
 } from '../backup-plan.js';
 import { withoutExplained } from '../findings.js';
 import { backupProblemsOf, proofProblemsOf } from '../problems.js';
-import { projectSubject } from '../subject.js';
+import { furtherSubjects, projectSubject, type Subject } from '../subject.js';
 import { knownDefault, knownRepositoryNames } from '../records.js';
 import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
 import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
@@ -45,8 +46,11 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
     options: {
       backup: (text) => readBackupSchedule(text) ?? invalid('backup', text, scheduleSyntax),
       'backup-repo'(text) {
-        checkRepositoryOption(deps.records, text);
-        return text;
+        const names = text.split(',').map((name) => name.trim());
+        if ((names.length > 1 && names.includes('')) || new Set(names).size < names.length)
+          invalid('backup-repo', text, 'different names, such as nas,s3');
+        for (const name of names) checkRepositoryOption(deps.records, name);
+        return names.join(',');
       },
       'backup-verify': (text) =>
         [...periods, 'none'].includes(text)
@@ -55,7 +59,9 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
     },
     async rejectIfUnable(project) {
       const { repository, schedule } = projectPlanOf(deps.records, project);
-      if (schedule.size > 0) await deps.rejectUnlessAllowed(repository);
+      if (schedule.size === 0) return;
+      for (const name of [repository, ...furtherRepositoriesOf(project)])
+        await deps.rejectUnlessAllowed(name);
     },
     keepsVolume(name) {
       const volume = deps.records.readableVolume(name);
@@ -86,6 +92,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
   const without = skipped.length > 0 ? `, without ${few(skipped)}` : '';
   const rehearsed =
     rehearsal && `${rehearsal.at}: it ran again after ${String(rehearsal.seconds)} s${without}`;
+  const further = isPromised ? furtherSubjects({ records, summaries }, project) : [];
   const missing = missingRepository(records, project);
   return {
     isPromised,
@@ -95,6 +102,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       ['first backup', isPromised && !last ? 'not yet' : ''],
       ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
       ['last failure', failure ? `${failure.at}: ${failure.reason}` : ''],
+      ...further.map(describeFurther),
       ['rehearsals', plan.verification ?? ''],
       ['last rehearsal', rehearsed ?? ''],
     ],
@@ -108,10 +116,20 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       lastRehearsalAt: rehearsal?.at ?? null,
     },
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
-    problems: [...missing, ...projectProblemsOf({ records, summaries }, project)],
+    problems: [
+      ...missing,
+      ...projectProblemsOf({ records, summaries }, project),
+      ...further.flatMap((one) => withoutExplained(backupProblemsOf(one, Date.now()))),
+    ],
   };
 }
 
+function describeFurther({ plan, summary: { failure, last } }: Subject): [string, string] {
+  const failed = failure ? `; failed at ${failure.at}: ${failure.reason}` : '';
+  return [`also in ${plan.repository}`, `${last?.at ?? 'not yet'}${failed}`];
+}
+
+/** Returns the problems with its proofs, and with its backups in the first repository. */
 export function projectProblemsOf(
   deps: Pick<ExtensionDeps, 'records' | 'summaries'>,
   project: ProjectRecord,

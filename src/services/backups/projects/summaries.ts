@@ -3,20 +3,31 @@ import { z } from 'zod';
 import { codec } from '../../../cluster/state/codec.js';
 import type { Ctx } from '../../../context.js';
 import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
+import { furtherRepositoriesOf, type PlannedProject } from '../backup-plan.js';
 import { backupKeys, type CachedRecords } from '../records.js';
 import { repositoryRecord } from '../repositories/repository-record.js';
 import { failedRun, summaryShape } from '../summary.js';
+
+const resultShape = summaryShape
+  .pick({ last: true, lost: true, failure: true, retentionFailure: true })
+  .extend({
+    /** Of the repository that has `last` or `lost`. Another one can get its name. */
+    repositoryId: z.string().optional(),
+    /** When (RFC 3339) the repository last had all backups that the schedule requires. */
+    scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
+    /** The last rollback, restore or move that a backup has followed (../making/due.ts). */
+    followedChange: z.string().optional(),
+  });
+/** How the runs of a project have ended in one repository. */
+export type RepositoryResult = z.infer<typeof resultShape>;
 
 const projectSummaryShape = summaryShape.extend({
   name: z.string(),
   /** Of the project. It stays the same on another host. */
   id: z.string(),
-  /** Of the repository that has `last` or `lost`. Another one can get its name. */
-  repositoryId: z.string().optional(),
-  /** When (RFC 3339) the repository last had all backups that the schedule requires. */
-  scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
-  /** The last rollback, restore or move that a backup has followed (../making/due.ts). */
-  followedChange: z.string().optional(),
+  ...resultShape.shape,
+  /** By the name of each further repository. The other fields are about the first one. */
+  further: z.record(z.string(), resultShape).optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
   drops: z
     .array(z.object({ name: z.string(), text: z.string(), sequence: z.int(), isLarge: z.boolean() }))
@@ -66,14 +77,19 @@ export class ProjectSummaries extends HostLists<ProjectBackupSummary> {
   }
 
   #withoutRemoved<One extends ProjectBackupSummary>(summary: One): One {
-    const isRemoved = ({ last, lost, repositoryId }: ProjectBackupSummary) => {
+    const isRemoved = ({ last, lost, repositoryId }: RepositoryResult) => {
       const name = (last ?? lost)?.repository;
       if (name === undefined) return false;
       const entry = this.#cache.get(backupKeys.repository(name));
       const id = entry && repositoryRecord.decodeOrNull(entry)?.id;
       return !entry || (id !== undefined && repositoryId !== undefined && id !== repositoryId);
     };
-    return isRemoved(summary) ? { ...summary, ...FORGOTTEN } : summary;
+    const further = summary.further && Object.entries(summary.further).filter(([, one]) => !isRemoved(one));
+    return {
+      ...summary,
+      ...(isRemoved(summary) && FORGOTTEN),
+      ...(further && { further: Object.fromEntries(further) }),
+    };
   }
 }
 
@@ -116,4 +132,41 @@ export async function changeSummary(
   await summaries.change(ctx, name, (now) =>
     projectSummaryShape.parse(change(now?.id === id ? now : knownSummary(summaries, { id, name, node }))),
   );
+}
+
+/** Changes the result of a project of this host in the repository with this name. */
+export function changeResult(
+  ctx: Ctx,
+  deps: { readonly node: string; readonly summaries: ProjectSummaries },
+  project: ProjectKey & Pick<PlannedProject, 'protection'>,
+  repository: string,
+  change: (now: RepositoryResult) => RepositoryResult,
+): Promise<void> {
+  const isFurther = furtherRepositoriesOf(project).includes(repository);
+  return changeSummary(ctx, deps, project, (now) =>
+    isFurther
+      ? { ...now, further: { ...now.further, [repository]: change(furtherResultOf(now, repository)) } }
+      : { ...now, ...change(now) },
+  );
+}
+
+export function furtherResultOf(
+  { further = {} }: ProjectBackupSummary,
+  repository: string,
+): RepositoryResult {
+  return new Map(Object.entries(further)).get(repository) ?? {};
+}
+
+/** Returns the summary with a change of its result in each repository. */
+export function withResults(
+  summary: ProjectBackupSummary,
+  change: (now: RepositoryResult) => RepositoryResult,
+): ProjectBackupSummary {
+  const further =
+    summary.further && Object.entries(summary.further).map(([name, one]) => [name, change(one)] as const);
+  return { ...summary, ...change(summary), further: further && Object.fromEntries(further) };
+}
+
+export function resultsOf(summary: ProjectBackupSummary): RepositoryResult[] {
+  return [summary, ...Object.values(summary.further ?? {})];
 }

@@ -20,6 +20,9 @@ export interface NewerBackups {
 /** A repository that was lost with the hosts must not hold up the restore from another. */
 const OTHER_REPOSITORY_MS = 60_000;
 
+/** A project with several repositories gets a backup in each, one after the other. */
+const ROUND_MS = 3_600_000;
+
 /**
  * Looks for newer backups elsewhere: after a change of `backup-repo`, the former repository has only stale
  * ones.
@@ -48,7 +51,7 @@ export async function searchOtherRepositories(
         );
         return [];
       });
-    const newer = newerBackups(backups, listed, request);
+    const newer = newerBackups(backups, withoutSameRound(listed, backups), request);
     found.newer.push(...newer.map(backupSubjectOf));
     const needed = newer.filter((one) => one.type !== 'project' && !isLeftAlone(one));
     const text =
@@ -58,4 +61,19 @@ export async function searchOtherRepositories(
     else if (newer.length > 0) found.notes.push(text);
   }
   return found;
+}
+
+/** Leaves out the runs that have followed a complete one in `own` at once, and so have the same state. */
+function withoutSameRound(others: readonly Backup[], own: readonly Backup[]): Backup[] {
+  const complete = own.filter(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);
+  const follows = (later: Backup, earlier: Backup) => {
+    const delayMs = Date.parse(later.time) - Date.parse(earlier.time);
+    const isSame = later.name === earlier.name && later.rolledBack === earlier.rolledBack;
+    return isSame && delayMs >= 0 && delayMs < ROUND_MS;
+  };
+  const same = others.filter(
+    (one) => one.isOneOfSeveral && complete.some((earlier) => follows(one, earlier)),
+  );
+  const runs = new Set(same.map(({ run }) => run));
+  return others.filter(({ run }) => !runs.has(run));
 }

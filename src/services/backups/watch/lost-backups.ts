@@ -9,6 +9,7 @@ import { periodNumber } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
+import { resultsOf, withResults } from '../projects/summaries.js';
 import type { Catalog } from '../repositories/catalog.js';
 import { parseLocation } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
@@ -69,8 +70,8 @@ export class LostBackups implements Schedule {
     };
     for (const volume of records.volumes().filter((one) => isRemoved(summaryOf(one))))
       await records.change(ctx, volume, (now) => withSummary(now, withPrevious));
-    for (const project of this.#ownProjects().filter(isRemoved))
-      await summaries.change(ctx, project.name, (now) => now && withPrevious(now));
+    for (const project of this.#ownProjects().filter((one) => resultsOf(one).some(isRemoved)))
+      await summaries.change(ctx, project.name, (now) => now && withResults(now, withPrevious));
   }
 
   #ownVolumes() {
@@ -84,7 +85,7 @@ export class LostBackups implements Schedule {
   }
 
   #expectedIn(repository: string): KnownBackup[] {
-    return [...this.#ownVolumes().map(summaryOf), ...this.#ownProjects()]
+    return [...this.#ownVolumes().map(summaryOf), ...this.#ownProjects().flatMap(resultsOf)]
       .flatMap(({ last, lost }) => last ?? lost ?? [])
       .filter((backup) => backup.repository === repository);
   }
@@ -135,7 +136,11 @@ export class LostBackups implements Schedule {
     };
     for (const volume of this.#ownVolumes().filter((one) => changesOf(summaryOf(one))))
       await records.change(ctx, volume, (now) => withSummary(now, (one) => ({ ...one, ...changesOf(one) })));
-    for (const project of this.#ownProjects().filter(changesOf))
-      await summaries.change(ctx, project.name, (now) => now && { ...now, ...changesOf(now) });
+    for (const project of this.#ownProjects().filter((one) => resultsOf(one).some(changesOf)))
+      await summaries.change(
+        ctx,
+        project.name,
+        (now) => now && withResults(now, (one) => ({ ...one, ...changesOf(one) })),
+      );
   }
 }

@@ -31,7 +31,7 @@ testUntrustedFields({
     backup: 'repository dueAt followedChange node volumes notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
     projectBackups:
-      'node name id at reason repositoryId text releasedDrops skipped followedChange lastProven releasedAt project',
+      'node name id at reason repositoryId text releasedDrops skipped followedChange lastProven releasedAt project further',
     prune: 'at',
     repository: 'name id node createdAt',
     restore:

@@ -25,7 +25,7 @@ export const backupRunCommands: readonly Command[] = [
       project: optional(projectName, 'Back up this Compose project', 'p'),
       repo: optional(
         repositoryName,
-        'Use this repository, not that of the option backup-repo or the default one',
+        'Use this repository, not those of the option backup-repo or the default one',
       ),
       allowMissingFiles: flag('With --project: accept that files are gone which its last backup has'),
       yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),

@@ -1,0 +1,127 @@
+/** The project `shop` has the volume `db` and a directory, and the repositories `main` and `s3`. */
+import { expect, it } from 'vitest';
+import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
+import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+
+const MEDIA = '/srv/media';
+
+async function start(): Promise<BackupPlugins> {
+  const hosts = await BackupPlugins.start();
+  await hosts.openebs('backup repo add s3 /mnt/s3');
+  await createProjectVolume(hosts, 'db');
+  await composeUp(hosts, { mounts: ['db:/data', `${MEDIA}:/media`] });
+  hosts.restic.directories.set(MEDIA, { '/film': 'x'.repeat(100_000) });
+  await hosts.openebs(
+    `project protect shop --keep ${MEDIA} -o backup=daily:2 -o backup-repo=main,s3 -o backup-verify=none`,
+  );
+  await passDays(hosts, 0);
+  return hosts;
+}
+
+async function passDays(hosts: BackupPlugins, ...days: number[]): Promise<void> {
+  for (const count of days) {
+    hosts.passHours(24 * count);
+    await hosts.runSchedules('make a scheduled backup');
+  }
+}
+
+/** Returns the sequence numbers of the backups of the volume, and of the directory. */
+function seriesIn({ restic }: BackupPlugins, name: string): string[] {
+  const all = restic.stored.filter(({ repository }) => repository === name).map(({ backup }) => backup);
+  const of = (isWanted: (name: string) => boolean) =>
+    all.flatMap((one) => (isWanted(one.name) ? (one.sequence ?? 'manual') : [])).join(' ');
+  return [of((one) => one === 'db'), of((one) => one.startsWith('shop_media'))];
+}
+
+/** Returns the function that mends it. */
+function breakRepository({ restic }: BackupPlugins, name: string): () => void {
+  const backUp = restic.backup.bind(restic);
+  restic.backup = (ctx, repository, request) =>
+    repository.name === name
+      ? Promise.reject(new RepositoryError('full', `${name} is full`))
+      : backUp(ctx, repository, request);
+  return () => (restic.backup = backUp);
+}
+
+const problemsOf = async (hosts: BackupPlugins) =>
+  (await hosts.findings()).filter(({ code }) => /^(backup|retention|repository)-/.test(code));
+
+it('backs up into both, keeps the schedule in each, and then rests', async () => {
+  const hosts = await start();
+  await passDays(hosts, 1, 1);
+  for (const name of ['main', 's3']) expect(seriesIn(hosts, name), name).toEqual(['2 3', '2 3']);
+  hosts.restic.calls.length = 0;
+  await passDays(hosts, 0);
+  expect(hosts.restic.calls).toEqual([]);
+  expect(await problemsOf(hosts)).toEqual([]);
+  expect(await hosts.openebs('project inspect shop')).toMatch(/also in s3\W+20/);
+  expect(await hosts.openebs('backup ls --repo s3 --all --why')).not.toContain('no schedule');
+});
+
+it.each([
+  ['main', 's3'],
+  ['s3', 'main'],
+])('reports that %s fails, goes on with %s, and ends the report by its remedy', async (failing, other) => {
+  const hosts = await start();
+  const mend = breakRepository(hosts, failing);
+  await passDays(hosts, 1, 1, 1);
+  expect([seriesIn(hosts, failing), seriesIn(hosts, other)]).toEqual([
+    ['1', '1'],
+    ['3 4', '3 4'],
+  ]);
+  const problems = await problemsOf(hosts);
+  expect(problems.map(({ what }) => what)).toEqual([
+    expect.stringMatching(`^its backup in repository ${failing} failed .*is full`),
+  ]);
+  await expect(hosts.openebs('backup create --project shop')).rejects.toThrow(`${failing} is full`);
+  expect(seriesIn(hosts, other)).toEqual(['3 4 manual', '3 4 manual']);
+  mend();
+  await hosts.follow(problems[0]!.remedies[0]!.command);
+  expect(await problemsOf(hosts)).toEqual([]);
+});
+
+it('reports a second repository that was wiped, or has no new backup', async () => {
+  const hosts = await start();
+  hosts.restic.stored = hosts.restic.stored.filter(({ repository }) => repository !== 's3');
+  hosts.passHours(1);
+  await hosts.runSchedules('look for the last backups in a repository');
+  expect(await problemsOf(hosts)).toMatchObject([
+    { code: 'backup-lost', what: expect.stringContaining('repository s3') as string },
+  ]);
+  await hosts.openebs('backup create --project shop');
+  hosts.passHours(48);
+  await hosts.openebs('backup create --project shop --repo main');
+  expect(await problemsOf(hosts)).toMatchObject([
+    { code: 'backup-overdue', what: expect.stringContaining('repository s3') as string },
+  ]);
+});
+
+it('keeps the files of an emptied directory in both, until one release', async () => {
+  const hosts = await start();
+  hosts.restic.directories.set(MEDIA, {});
+  await passDays(hosts, 1, 1, 1);
+  for (const name of ['main', 's3']) expect(seriesIn(hosts, name)[1], name).toMatch(/^1 /);
+  expect(await problemsOf(hosts)).toMatchObject([{ code: 'backup-kept' }]);
+  await hosts.openebs('backup release --project shop');
+  await passDays(hosts, 1, 1);
+  for (const name of ['main', 's3']) expect(seriesIn(hosts, name)[1], name).toBe('5 6');
+});
+
+it('restores from the first one, unless the second has a later round', async () => {
+  const hosts = await start();
+  const plan = () => hosts.openebs('backup restore db --as copy --dry-run');
+  hosts.passHours(0.1);
+  await hosts.openebs('backup create --project shop --repo s3');
+  await plan();
+  hosts.passHours(2);
+  await hosts.openebs('backup create --project shop --repo s3');
+  await expect(plan()).rejects.toThrow('--repo s3');
+});
+
+it.each(['main,main', 'main,', 'main,missing'])('refuses backup-repo=%s', async (names) => {
+  const hosts = await BackupPlugins.start();
+  await createProjectVolume(hosts, 'db');
+  await composeUp(hosts, { mounts: ['db:/data'] });
+  await expect(hosts.openebs(`project protect shop -o backup-repo=${names}`)).rejects.toThrow('backup-repo');
+});
