@@ -28,6 +28,39 @@ sub scan {
     exec { $restic[0] } @restic, "--tag=files=$files" or die "cannot run restic: $!\n";
 }
 
+# Adds to each tag part=NAME/... the files and bytes that restic will find in $top/NAME, and starts restic with these tags.
+sub measure {
+    my ($top, $tags, @restic) = @_;
+    my $excluded = join '|', '(?!)', map { /\A--exclude=(.+)/s ? pattern_of($1) : () } @restic;
+    my @tags = map { join '/', $_, count_files("$top/" . (m{\Apart=([^/]+)})[0], qr/$excluded/s) } split /,/, $tags;
+    local $| = 1;
+    print '{"message_type":"parts","tags":[', join(',', map { qq("$_") } @tags), "]}\n";
+    exec { $restic[0] } @restic, map { "--tag=$_" } @tags or die "cannot run restic: $!\n";
+}
+
+# The plugin excludes whole paths, and names with stars.
+sub pattern_of {
+    my ($exclude) = @_;
+    my $pattern = $exclude =~ s{\\(.)|(\*)|(.)}{defined $2 ? '[^/]*' : quotemeta($1 // $3)}gser;
+    return ($exclude =~ m{\A/} ? '\A' : '/') . $pattern . '\z';
+}
+
+sub count_files {
+    my ($top, $excluded) = @_;
+    my @pending = ($top);
+    my ($files, $bytes) = (0, 0);
+    while (defined(my $path = pop @pending)) {
+        next if $path =~ $excluded || !lstat $path;
+        if (-f _) {
+            $files++;
+            $bytes += -s _;
+        } elsif (-d _ && opendir my $handle, $path) {
+            push @pending, map { "$path/$_" } grep { $_ ne '.' && $_ ne '..' } readdir $handle;
+        }
+    }
+    return ($files, $bytes);
+}
+
 # Returns the number of regular files, and the list of the sparse ones. What cannot be read counts as one file, which restic then lacks.
 # It goes in restic's order, because restic restores the content into the first of several hard links.
 sub walk {

@@ -8,6 +8,8 @@
  *   files below `/files`.
  * - The backup of a directory or a local volume of a project has the host `directory-NAME`. It has the files
  *   in `/data`, and `/openebs/directory.json` says where they were.
+ * - Small directories of one run can share a snapshot with the host `directories-PROJECT`. Each is in
+ *   `/data/NAME` and `/openebs/NAME`, and has a tag `part=NAME/PERIODS/SEQUENCE/FILES/BYTES`.
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
  *   has the password can add one, so it never keeps a user from a backup.
@@ -188,7 +190,7 @@ export const identityShape = z.object({
 export type BackupIdentity = z.infer<typeof identityShape>;
 
 export const backupShape = identityShape.extend({
-  /** restic's ID of the snapshot: 64 hexadecimal digits, of which users see 8. */
+  /** 64 hexadecimal digits, of which users see 8. restic's ID, unless it shares its snapshot. */
   id: z.string().regex(/^[0-9a-f]{64}$/),
   /** The moment whose data it has: RFC 3339 in UTC, by the clock of the host that made it. */
   time: z.string(),

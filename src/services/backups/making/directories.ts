@@ -22,7 +22,7 @@ import {
   directoryFormat,
 } from '../format.js';
 import { parseLocation } from '../restic/location.js';
-import type { OnProgress, Repository } from '../restic/restic.js';
+import type { OnProgress, Repository, SharedRequest } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
 import { findLabeledAmong, type Labeled } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
@@ -77,6 +77,11 @@ export async function findHold(
   };
 }
 
+type Part = SharedRequest['parts'][number];
+
+const MAX_SHARING_BYTES = 256 * 2 ** 20;
+const MAX_SHARING_FILES = 10_000;
+
 /** Asks for the backup of one place. */
 export interface DirectoryUpload {
   readonly repository: Repository;
@@ -89,8 +94,41 @@ export interface DirectoryUpload {
 }
 
 /** @throws `not_found` if the place is gone; UntrustedLinkError; RepositoryError */
-export async function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: DirectoryUpload): Promise<Backup> {
-  const { identity, onProgress, place, repository } = upload;
+export function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: DirectoryUpload): Promise<Backup> {
+  const { onProgress, repository } = upload;
+  return withPart(ctx, deps, upload, (part) => deps.restic.backup(ctx, repository, { ...part, onProgress }));
+}
+
+/** Like `uploadDirectory` for each, into one snapshot of restic. If one fails, none is saved. */
+export function uploadTogether(
+  ctx: Ctx,
+  deps: BackupDeps,
+  uploads: readonly DirectoryUpload[],
+): Promise<Backup[]> {
+  const open = (parts: readonly Part[], { onProgress, repository }: DirectoryUpload): Promise<Backup[]> => {
+    const next = uploads[parts.length];
+    return next
+      ? withPart(ctx, deps, next, (part) => open([...parts, part], next))
+      : deps.restic.backupTogether(ctx, repository, { parts, onProgress });
+  };
+  return uploads[0] ? open([], uploads[0]) : Promise.resolve([]);
+}
+
+/** True if the start of restic would take longer than reading the place. */
+export function mayShareSnapshot({ scans }: Project, { backup, source }: DirectoryPlace): boolean {
+  const { bytes = Infinity, files = Infinity } = scans.get(source) ?? {};
+  // restic would leave out a part with such a name.
+  const isLikeLeftover = LEFTOVERS.some((pattern) => path.matchesGlob(backup, pattern));
+  return bytes <= MAX_SHARING_BYTES && files <= MAX_SHARING_FILES && !isLikeLeftover;
+}
+
+async function withPart<Result>(
+  ctx: Ctx,
+  deps: BackupDeps,
+  upload: DirectoryUpload,
+  use: (part: Part) => Promise<Result>,
+): Promise<Result> {
+  const { identity, place } = upload;
   const { isFile = false, kind, source } = place;
   const gone = new AppError(
     'not_found',
@@ -103,11 +141,10 @@ export async function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: Direct
     const target = isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH;
     return await deps.userDisk.withMount(ctx, jobMountOf(place, target), async (mount) => {
       if (!mount.isVolume) rejectChangedPaths(upload.project, { [source]: mount.source });
-      return deps.restic.backup(ctx, repository, {
+      return use({
         identity,
         live: { mount, excludes: await excludesOf(ctx, deps, upload, mount.source) },
         files: [{ path: DIRECTORY_FILE, content }],
-        onProgress,
       });
     });
   } catch (reason) {

@@ -22,7 +22,7 @@ const EMPTY_SHARE = 0.1;
 
 /**
  * Returns the losses among the backups of a run, and records them for `status`.
- * @throws RepositoryError
+ * @param all the backups in the repository, at least those of earlier runs
  */
 export async function reportEmptied(
   ctx: Ctx,
@@ -30,11 +30,11 @@ export async function reportEmptied(
   { definition, state }: Project,
   repository: Repository,
   parts: readonly Backup[],
+  all: readonly Backup[],
 ): Promise<Loss[]> {
   if (parts.length === 0) return [];
   const key = { id: state.id, name: definition.project, node: deps.node };
   const summary = knownSummary(deps.summaries, key);
-  const all = await deps.restic.list(ctx, repository, { isInUse: true });
   const emptied = emptiedAmong(all);
 
   const losses: Loss[] = [];

@@ -103,7 +103,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
         return position ? [{ key: { id, name }, position }] : [];
       },
     );
-    if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null };
+    if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null, earlier };
     const directories = seriesOfDirectories(deps, ofProject, repository);
     const positions = new Map(
       directories.map((one) => [one.name, dueBackup(earlier, one, now, true, isExtra)]),
@@ -127,6 +127,7 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
       volumes,
       isProjectDue: isExtra || areFilesDue || directories.some(({ name }) => positionOf(name) !== null),
       positionOf,
+      earlier,
     };
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };

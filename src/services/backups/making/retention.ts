@@ -36,6 +36,7 @@ import {
 } from '../../../lib/time-schedule.js';
 import { type Defects, defectsOf } from '../defects.js';
 import { type Backup, type BackupIdentity, dataBytesOf, hasFiles } from '../format.js';
+import { sharedPrefixOf } from '../restic/shared-snapshots.js';
 import type { Summary } from '../summary.js';
 
 /** The scheduled backups of a volume or a directory. What this file says of volumes holds for both. */
@@ -75,6 +76,7 @@ export interface FinishedRun {
  */
 export type SeriesPosition = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
 
+const SHARED = 'shares its restic snapshot with a backup that stays';
 const NO_SCHEDULE = 'no schedule applies to it';
 
 /**
@@ -127,10 +129,19 @@ export function backupRetention(
   runs: readonly FinishedRun[],
 ): Retention<Backup> {
   const defects = defectsOf(all);
-  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled, defects)]));
+  const ofSeries = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled, defects)]));
+  const ofData = withSharedSnapshots(all, ofSeries);
   const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs, defects);
   const ofOthers = ({ kind }: Backup) => [kind === 'schedule' ? NO_SCHEDULE : NEVER_EXPIRES];
   return new Map(all.map((one) => [one, ofData.get(one) ?? ofFiles.get(one) ?? ofOthers(one)]));
+}
+
+/** restic removes only whole snapshots. */
+function withSharedSnapshots(all: readonly Backup[], retention: Retention<Backup>): Retention<Backup> {
+  const expired = new Set(expiredOf(retention));
+  const staying = new Set(all.flatMap((one) => (expired.has(one) ? [] : (sharedPrefixOf(one.id) ?? []))));
+  const isHeld = (one: Backup) => expired.has(one) && staying.has(sharedPrefixOf(one.id) ?? '');
+  return new Map(Array.from(retention, ([one, reasons]) => [one, isHeld(one) ? [SHARED] : reasons]));
 }
 
 /** Returns the sharp drops for which backups of the volume stay, the oldest first. */

@@ -2,9 +2,20 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { describePlace, isBackedUpInPlace } from '../../projects/front.js';
+import { few } from '../../../lib/text.js';
+import { describePlace, isBackedUpInPlace, type Project } from '../../projects/front.js';
 import type { Backup } from '../format.js';
-import { directoriesOf, type DirectoryPlace, findHold, uploadDirectory } from './directories.js';
+import { hasProblem } from '../restic/restic.js';
+import { MAX_PARTS } from '../restic/shared-snapshots.js';
+import {
+  directoriesOf,
+  type DirectoryPlace,
+  type DirectoryUpload,
+  findHold,
+  mayShareSnapshot,
+  uploadDirectory,
+  uploadTogether,
+} from './directories.js';
 import { runCommand, runPostCommands } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
@@ -12,6 +23,9 @@ import type { RunState } from './run-state.js';
 
 /** Returns null for a directory that needs no backup now. */
 export type PositionOf = (directory: string) => SeriesPosition | null;
+
+/** With fewer, each keeps a snapshot of its own, which is easier to restore with plain restic. */
+const MIN_SHARING = 3;
 
 /** A directory that fails does not keep the others from their backups. */
 export async function uploadDirectories(
@@ -21,12 +35,13 @@ export async function uploadDirectories(
   positionOf: PositionOf | undefined,
 ): Promise<Backup[]> {
   const due = directoriesOf(read).filter(({ backup }) => positionOf?.(backup) !== null);
-  if (due.length === 0) return [];
+  const { inspected } = read;
+  if (due.length === 0 || inspected === null) return [];
   const { labeled, places: held, stopped } = await findHold(ctx, run.deps, read.description.name, due);
   const uploaded: Backup[] = [];
   const upload = async (places: readonly DirectoryPlace[]) => {
-    for (const place of places)
-      uploaded.push(...(await uploadOne(ctx, run, read, place, positionOf?.(place.backup))));
+    for (const group of groupsOf(inspected, places))
+      uploaded.push(...(await uploadGroup(ctx, run, { ...read, inspected }, group, positionOf)));
   };
   if (held.length > 0) {
     await run.save(ctx, { holdsDirectories: true });
@@ -39,45 +54,58 @@ export async function uploadDirectories(
   return uploaded;
 }
 
-async function uploadOne(
+/** Returns the places of each snapshot of restic. */
+function groupsOf(project: Project, places: readonly DirectoryPlace[]): DirectoryPlace[][] {
+  const small = places.filter((place) => mayShareSnapshot(project, place));
+  const sharing = small.length < MIN_SHARING ? [] : small;
+  const shared = Map.groupBy(sharing, (_, index) => Math.floor(index / MAX_PARTS));
+  return [...shared.values(), ...places.filter((one) => !sharing.includes(one)).map((one) => [one])];
+}
+
+async function uploadGroup(
   ctx: Ctx,
   run: RunState,
-  { description, health, inspected }: ReadProject,
-  place: DirectoryPlace,
-  series?: SeriesPosition | null,
+  read: ReadProject & { readonly inspected: Project },
+  group: readonly DirectoryPlace[],
+  positionOf: PositionOf | undefined,
 ): Promise<Backup[]> {
-  const { backup: name } = place;
-  if (inspected === null) return [];
-  const { id: source, lineage } = inspected.state;
-  const identity = {
-    ...({ type: 'directory', name, lineage, source, run: run.id, kind: run.kind } as const),
-    ...series,
-    project: description.name,
-    health,
-  };
+  const { description, health, inspected: project } = read;
+  const { id: source, lineage } = project.state;
+  const what = few(group.map(describePlace));
   const onProgress = (doneBytes: number, totalBytes: number) => {
-    if (totalBytes > 0)
-      run.operation.reportProgress(doneBytes, totalBytes, `uploading ${describePlace(place)}`);
+    if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
   };
   try {
     const repository = await run.repositoryForHostFiles(ctx);
-    const backup = await uploadDirectory(ctx, run.deps, {
-      repository,
-      identity: { ...identity, upload: await run.openUpload.begin() },
-      place,
-      project: inspected,
-      places: description.places ?? [],
-      onProgress,
+    const common = { lineage, source, run: run.id, kind: run.kind, upload: await run.openUpload.begin() };
+    const uploads = group.map((place): DirectoryUpload => {
+      const own = { type: 'directory', name: place.backup, ...positionOf?.(place.backup) } as const;
+      const identity = { ...common, ...own, project: description.name, health };
+      return { repository, identity, place, project, places: description.places ?? [], onProgress };
     });
+    const [only, ...others] = uploads;
+    const backups =
+      only && others.length === 0
+        ? [await uploadDirectory(ctx, run.deps, only)]
+        : await uploadTogether(ctx, run.deps, uploads);
     await run.openUpload.end();
     await failPoint('after directory upload');
-    return [backup];
+    return backups;
   } catch (reason) {
     ctx.signal.throwIfAborted();
     if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
     await run.openUpload.end();
-    await run.addFailures(ctx, [`not ${describePlace(place)}: ${AppError.from(reason).message}`]);
-    return [];
+    if (
+      group.length === 1 ||
+      hasProblem(reason, 'unreachable', 'locked', 'full', 'missing', 'wrong password')
+    ) {
+      await run.addFailures(ctx, [`not ${what}: ${AppError.from(reason).message}`]);
+      return [];
+    }
+    // One place may be the cause.
+    const backups: Backup[] = [];
+    for (const place of group) backups.push(...(await uploadGroup(ctx, run, read, [place], positionOf)));
+    return backups;
   }
 }
 

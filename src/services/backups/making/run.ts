@@ -28,6 +28,18 @@ export interface RunChoice {
   readonly isProjectDue: boolean;
   /** Only for a schedule. */
   readonly positionOf?: PositionOf;
+  /** The backups of other runs, if the choice has needed them. */
+  readonly earlier?: readonly Backup[];
+}
+
+type Listing = Promise<readonly Backup[]>;
+
+/** What a run has saved before the files of its project. */
+interface Uploaded {
+  readonly takenAt: string;
+  readonly uploaded: readonly Backup[];
+  readonly directories: readonly Backup[];
+  readonly earlier: Listing;
 }
 
 /** The checkpoint must stay small. */
@@ -83,9 +95,12 @@ async function invalidateOpenUpload(ctx: Ctx, run: RunState): Promise<void> {
   await run.openUpload.end();
 }
 
-async function uploadAll(ctx: Ctx, run: RunState, { volumes, positionOf }: RunChoice): Promise<void> {
+async function uploadAll(ctx: Ctx, run: RunState, choice: RunChoice): Promise<void> {
+  const { volumes, positionOf } = choice;
   const { project, repository } = run.operation.parameters;
-  const read = project === undefined ? null : await readUnlessFailing(ctx, run, project);
+  const earlier =
+    project === undefined || choice.earlier ? Promise.resolve(choice.earlier ?? []) : listMeanwhile(ctx, run);
+  const read = project === undefined ? null : await readUnlessFailing(ctx, run, project, earlier);
   await run.note(ctx, read?.notes ?? []);
   if (volumes.length === 0 && read?.inspected === null)
     throw new AppError(
@@ -98,7 +113,7 @@ async function uploadAll(ctx: Ctx, run: RunState, { volumes, positionOf }: RunCh
       : [new Date().toISOString(), []];
   // A library that is newer than its database has only files too many, so the directories come second.
   const directories = read ? await uploadDirectories(ctx, run, read, positionOf) : [];
-  const files = read && (await uploadProject(ctx, run, read, takenAt, uploaded, directories));
+  const files = read && (await uploadProject(ctx, run, read, { takenAt, uploaded, directories, earlier }));
   const { failures } = run.saved;
   const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
   if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
@@ -129,13 +144,25 @@ async function uploadAll(ctx: Ctx, run: RunState, { volumes, positionOf }: RunCh
   );
 }
 
+/** Lists the repository once, beside the other work of the run. A failure shows where the list is needed. */
+function listMeanwhile(ctx: Ctx, { deps: { repositories, restic }, operation }: RunState): Listing {
+  const listing = repositories.get(ctx, operation.parameters.repository).then((one) => restic.list(ctx, one));
+  listing.catch(() => undefined);
+  return listing;
+}
+
 /** An unreadable project file must not prevent the backup of the volumes. */
-async function readUnlessFailing(ctx: Ctx, run: RunState, project: string): Promise<ReadProject | null> {
+async function readUnlessFailing(
+  ctx: Ctx,
+  run: RunState,
+  project: string,
+  earlier: Listing,
+): Promise<ReadProject | null> {
   try {
     const repository = await run.repositoryForHostFiles(ctx);
     const read = await readProject(ctx, run.deps, project);
     if (run.operation.parameters.allowsMissingFiles === true) return read;
-    await run.note(ctx, await rejectVanishedFiles(ctx, run.deps, repository, read));
+    await run.note(ctx, await rejectVanishedFiles(ctx, run.deps, repository, read, earlier));
     return read;
   } catch (reason) {
     ctx.signal.throwIfAborted();
@@ -149,9 +176,7 @@ async function uploadProject(
   ctx: Ctx,
   run: RunState,
   project: ReadProject,
-  takenAt: string,
-  uploaded: readonly Backup[],
-  directories: readonly Backup[],
+  { takenAt, uploaded, directories, earlier }: Uploaded,
 ): Promise<Backup> {
   const { restic, savedFiles } = run.deps;
   const { description, health, inspected } = project;
@@ -161,7 +186,7 @@ async function uploadProject(
     source: inspected?.state.id,
   };
   const repository = await run.repositoryForHostFiles(ctx);
-  const emptied = await findEmptied(ctx, run, project, repository, [...uploaded, ...directories]);
+  const emptied = await findEmptied(ctx, run, project, repository, [...uploaded, ...directories], earlier);
   savedFiles.forget(repository, project);
   const backup = await restic.backup(ctx, repository, {
     identity: {
@@ -191,9 +216,10 @@ async function findEmptied(
   { description, inspected }: ReadProject,
   repository: Repository,
   parts: readonly Backup[],
+  earlier: Listing,
 ): Promise<Backup[]> {
   if (inspected === null || run.operation.parameters.allowsMissingFiles === true) return [];
-  const losses = await reportEmptied(ctx, run.deps, inspected, repository, parts);
+  const losses = await reportEmptied(ctx, run.deps, inspected, repository, parts, await earlier);
   const release = `docker openebs backup release --project ${description.name}`;
   await run.note(
     ctx,

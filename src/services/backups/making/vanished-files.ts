@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { few, plain, quote } from '../../../lib/text.js';
 import { lineageOf } from '../backup-plan.js';
-import { hasFiles, type ProjectDescription } from '../format.js';
+import { type Backup, hasFiles, type ProjectDescription } from '../format.js';
 import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
 import { projectBackupOf, readProjectDescription } from '../restore/descriptions.js';
 import type { ProjectBackup } from '../restore/restore-requests.js';
@@ -29,10 +29,11 @@ export async function rejectVanishedFiles(
   deps: BackupDeps,
   repository: Repository,
   project: ReadProject,
+  earlier: Promise<readonly Backup[]>,
 ): Promise<string[]> {
   const { configuration, name } = project.description;
   if (deps.savedFiles.areUnchanged(repository, project)) return [];
-  const last = await readLastFiles(ctx, deps, repository, project);
+  const last = await readLastFiles(ctx, deps, repository, project, await earlier);
   if (last === null) return [];
   const consent = `To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`;
   const absent = absentDisksOf(project, last);
@@ -94,10 +95,11 @@ async function readLastFiles(
   { records, restic }: BackupDeps,
   repository: Repository,
   { description }: ReadProject,
+  earlier: readonly Backup[],
 ): Promise<Files | null> {
   const volumes = description.configuration.volumes.flatMap((name) => records.readableVolume(name) ?? []);
   const lineages = [...volumes.map(lineageOf), description.lineage];
-  const own = (await restic.list(ctx, repository)).filter(
+  const own = earlier.filter(
     (one) =>
       one.type === 'project' &&
       one.name === description.name &&

@@ -3,6 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { type Backup, hasFiles } from '../format.js';
 import { type CheckRequest, hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import { sharedPrefixOf } from '../restic/shared-snapshots.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import type { Repositories } from './repositories.js';
 
@@ -100,7 +101,8 @@ export class Integrity {
     const shortIds = await restic.repair(ctx, repository);
     // A mark may be forged, so the removal of a marked backup needs consent too.
     const all = (await restic.listAll(ctx, repository)).filter((one) => one.incomplete !== 'lacks files');
-    const isDamaged = ({ id }: Backup) => shortIds.some((shortId) => id.startsWith(shortId));
+    const isDamaged = ({ id }: Backup) =>
+      shortIds.some((shortId) => (sharedPrefixOf(id) ?? id).startsWith(shortId));
     const damaged = all.filter(isDamaged).map((backup) => {
       const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one) && !one.incomplete);
       return { ...backup, isReplaced: later.some((one) => replaces(one, backup)) };

@@ -6,6 +6,7 @@
  * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the
  *   job lists the sparse files, and a restore writes these itself. restic then finds their content in place,
  *   and sets only their owners and attributes.
+ * - restic counts only the files of a whole snapshot. So the job counts those of each part of a shared one.
  */
 import { DATA_PATH, SPARSE_LIST_FILE } from '../format.js';
 import type { ResticCommand } from './commands.js';
@@ -32,6 +33,11 @@ function perlCalling(name: string): string[] {
 /** Returns the program that starts `restic backup` of `/data` and of this many other files. */
 export function scanWrapper(otherFiles: number): string[] {
   return [...perlCalling('scan'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles)];
+}
+
+/** Returns the program that starts `restic backup` of a shared snapshot, and completes these tags. */
+export function measureWrapper(partTags: readonly string[]): string[] {
+  return [...perlCalling('measure'), DATA_PATH, partTags.join(',')];
 }
 
 /**

@@ -1,18 +1,20 @@
 /** Follows what one `restic backup` prints, and says whether its snapshot is complete. */
 import { parseJson } from '../../../lib/json.js';
 import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './failures.js';
-import { backupStatus, type ResticSummary, backupSummary, scanMessage } from './messages.js';
+import { backupStatus, type ResticSummary, backupSummary, partsMessage, scanMessage } from './messages.js';
 import type { BackupRequest, RepositoryError } from './restic.js';
 
 export class BackupOutput {
   /** Set once restic has saved a snapshot. It also does that if it cannot read some files. */
   summary: ResticSummary | undefined;
-  readonly #request: BackupRequest;
+  /** Only for a shared snapshot. */
+  partTags: readonly string[] = [];
+  readonly #request: Pick<BackupRequest, 'identity' | 'onProgress'>;
   #expectedFiles = 0;
   #firstUnread: UnreadFile | undefined;
   #hasHealed = false;
 
-  constructor(request: BackupRequest) {
+  constructor(request: Pick<BackupRequest, 'identity' | 'onProgress'>) {
     this.#request = request;
   }
 
@@ -22,6 +24,7 @@ export class BackupOutput {
     if (status)
       this.#request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
     this.#expectedFiles = scanMessage.safeParse(message).data?.files ?? this.#expectedFiles;
+    this.partTags = partsMessage.safeParse(message).data?.tags ?? this.partTags;
     this.summary ??= backupSummary.safeParse(message).data;
   };
 

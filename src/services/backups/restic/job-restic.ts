@@ -1,32 +1,31 @@
 /** Implements the contract of restic with Debian's program, in jobs. */
-import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { parseJson } from '../../../lib/json.js';
-import {
-  type Backup,
-  DATA_PATH,
-  INCOMPLETE_TAG,
-  OWN_TAG,
-  resticHostOf,
-  SPARSE_LIST_FILE,
-  tagsOf,
-} from '../format.js';
+import { unlessAborted } from '../../../lib/sleep.js';
+import { RecentMap } from '../../../lib/recent-map.js';
+import { type Backup, DATA_PATH, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
 import {
   MAX_SPARSE_LIST_BYTES,
   parseSparseFiles,
   type SparseFile,
   sparseFilesCommand,
-  scanWrapper,
   withMostHoles,
 } from './backup-files.js';
 import { BackupOutput } from './backup-output.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
+import {
+  backupCommand,
+  type Located,
+  markCommand,
+  pathBelow,
+  RESTORE_ROOT,
+  restoreCommand,
+  sharedCommand,
+} from './data-commands.js';
 import { failureOf, isFailedRemoval, isFullAt, repositoryError } from './failures.js';
-import { imageAccessOf } from './image.js';
 import type { RepositoryLocks } from './locks.js';
-import { parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
+import { parseDamagedIds, parseEntries, type ResticSummary, restoreStatus, sizesOf } from './messages.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -40,8 +39,11 @@ import {
   type Restic,
   type RestoreTotals,
   type ResticRestoreRequest,
+  type SharedRequest,
+  sharedSnapshotError,
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
+import { partsOf, pathInPart, sharedPrefixOf, sharedTagsOf } from './shared-snapshots.js';
 import { SnapshotList } from './snapshot-list.js';
 
 export interface ResticParts {
@@ -50,8 +52,6 @@ export interface ResticParts {
   readonly setup: RepositorySetup;
 }
 
-const READING = ['DAC_OVERRIDE'];
-const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
 /** A backup waits longer than the 30 minutes after which the lock of a dead host expires. */
 const BACKUP_WAIT_MINUTES = 45;
 const REMOVAL_WAIT_MINUTES = 10;
@@ -63,12 +63,15 @@ const MAX_LIST_CRASHES = 50;
 const FORGET_BATCH = 100;
 /** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
 const CHECKED_MS = 30_000;
-const RESTORE_ROOT = '/target';
+const MAX_KNOWN_PARTS = 2000;
 
 export class JobRestic implements Restic {
   readonly #parts: ResticParts;
   /** Repository name -> its record at the last check, and the time of that check by the monotonic clock. */
   readonly #checked = new Map<string, { readonly record: string; readonly at: number }>();
+  readonly #checking = new Map<string, Promise<void>>();
+  /** By the ID of a backup in a shared snapshot. That never changes, and a restore asks for each. */
+  readonly #located = new RecentMap<string, Located>(MAX_KNOWN_PARTS);
 
   constructor(parts: ResticParts) {
     this.#parts = parts;
@@ -93,13 +96,19 @@ export class JobRestic implements Restic {
         ctx,
         repository,
         list,
-        ids.length > 0 ? ['--', ...ids] : [`--tag=${OWN_TAG}`],
+        ids.length > 0 ? ['--', ...new Set(ids.map((id) => sharedPrefixOf(id) ?? id))] : [`--tag=${OWN_TAG}`],
       );
     } catch (reason) {
       if (ids.length > 0 || !hasProblem(reason, 'failed')) throw reason;
       return this.#listAroundCrashes(ctx, repository);
     }
-    return list.backups();
+    return list
+      .backups()
+      .filter(
+        (one) =>
+          ids.length === 0 ||
+          ids.some((id) => one.id.startsWith(id) || list.snapshotIdOf(one).startsWith(id)),
+      );
   }
 
   /**
@@ -145,9 +154,35 @@ export class JobRestic implements Restic {
   }
 
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
+    const { identity } = request;
+    const summary = await this.#save(ctx, repository, backupCommand(request), new BackupOutput(request));
+    return {
+      ...identity,
+      id: summary.snapshot_id,
+      time: identity.takenAt ?? summary.backup_start,
+      ...sizesOf(summary),
+    };
+  }
+
+  async backupTogether(ctx: Ctx, repository: Repository, request: SharedRequest): Promise<Backup[]> {
+    const identity = request.parts[0]?.identity;
+    if (identity === undefined) return [];
+    const output = new BackupOutput({ identity, onProgress: request.onProgress });
+    const summary = await this.#save(ctx, repository, sharedCommand(identity, request), output);
+    const tags = [...sharedTagsOf(identity), ...output.partTags];
+    const parts = partsOf({ id: summary.snapshot_id, time: summary.backup_start, tags, ...sizesOf(summary) });
+    if (parts.length === request.parts.length) return parts;
+    throw this.#error(repository, 'the job has not counted the files of each directory');
+  }
+
+  async #save(
+    ctx: Ctx,
+    repository: Repository,
+    saving: ResticCommand,
+    output: BackupOutput,
+  ): Promise<ResticSummary> {
     await this.#rejectOther(ctx, repository);
-    const output = new BackupOutput(request);
-    const command = { ...backupCommand(request), onLine: output.onLine, onErrorLine: output.onErrorLine };
+    const command = { ...saving, onLine: output.onLine, onErrorLine: output.onErrorLine };
     const failure = await this.#parts.locks.run(ctx, repository, command, BACKUP_WAIT_MINUTES).then(
       () => null,
       (reason: unknown) => {
@@ -158,13 +193,7 @@ export class JobRestic implements Restic {
     const { summary } = output;
     if (!summary) throw this.#error(repository, 'restic has not named the backup that it made');
     const reason = output.errorAfter(failure);
-    if (reason === null)
-      return {
-        ...request.identity,
-        id: summary.snapshot_id,
-        time: request.identity.takenAt ?? summary.backup_start,
-        ...sizesOf(summary),
-      };
+    if (reason === null) return summary;
     await failPoint('after incomplete backup');
     if (await this.invalidate(ctx, repository, summary.snapshot_id)) throw reason;
     ctx.signal.throwIfAborted();
@@ -188,6 +217,8 @@ export class JobRestic implements Restic {
     repository: Repository,
     { id, paths }: ResticRestoreRequest,
   ): Promise<SparseFile[]> {
+    // Only volumes have the list.
+    if (sharedPrefixOf(id) !== null) return [];
     const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
     const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
       // Most backups have no list. And a restore from a damaged repository must still recover the intact
@@ -205,7 +236,7 @@ export class JobRestic implements Restic {
     sparse: readonly SparseFile[],
   ): Promise<RestoreTotals> {
     const { commands } = this.#parts;
-    const command = restoreCommand(request);
+    const command = restoreCommand(request, await this.#locate(ctx, repository, request.id));
     if (sparse.length > 0)
       await commands.run(ctx, repository, {
         ...command,
@@ -227,8 +258,10 @@ export class JobRestic implements Restic {
     return restored;
   }
 
-  readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path: file }: FileRequest): Promise<string> {
-    return this.#parts.commands.read(ctx, repository, { words: ['dump', '--', id, file] }, maxBytes);
+  async readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path }: FileRequest): Promise<string> {
+    const { part, snapshotId } = await this.#locate(ctx, repository, id);
+    const words = ['dump', '--', snapshotId, part === undefined ? path : pathInPart(part, path)];
+    return this.#parts.commands.read(ctx, repository, { words }, maxBytes);
   }
 
   async listFiles(
@@ -238,8 +271,10 @@ export class JobRestic implements Restic {
     paths: readonly string[],
   ): Promise<BackupEntry[]> {
     if (paths.length === 0) return [];
-    const command = { words: ['ls', '--json', '--', id, ...paths.map(pathInBackup)] };
-    return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+    const { part, snapshotId } = await this.#locate(ctx, repository, id);
+    const top = part === undefined ? DATA_PATH : pathInPart(part, DATA_PATH);
+    const command = { words: ['ls', '--json', '--', snapshotId, ...paths.map((one) => pathBelow(top, one))] };
+    return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES), top);
   }
 
   async check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void> {
@@ -258,8 +293,17 @@ export class JobRestic implements Restic {
   }
 
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
-    for (let first = 0; first < ids.length; first += FORGET_BATCH) {
-      const batch = ids.slice(first, first + FORGET_BATCH);
+    const shared = await this.#readShared(ctx, repository, ids);
+    const removed = new Set(ids);
+    const staying = new Set(
+      shared.backups().flatMap(({ id }) => (removed.has(id) ? [] : sharedPrefixOf(id))),
+    );
+    const torn = shared.backups().find(({ id }) => removed.has(id) && staying.has(sharedPrefixOf(id)));
+    if (torn) throw sharedSnapshotError(torn);
+    const own = ids.filter((id) => sharedPrefixOf(id) === null);
+    const snapshots = [...new Set([...own, ...shared.backups().map((one) => shared.snapshotIdOf(one))])];
+    for (let first = 0; first < snapshots.length; first += FORGET_BATCH) {
+      const batch = snapshots.slice(first, first + FORGET_BATCH);
       await this.#remove(ctx, repository, { words: ['forget', '--', ...batch] });
     }
   }
@@ -276,10 +320,11 @@ export class JobRestic implements Restic {
           return false;
         },
       );
+    const { snapshotId } = await this.#locate(ctx, repository, id);
     const isMarked = await hasWorked(
-      this.#parts.locks.run(ctx, repository, markCommand(id), REMOVAL_WAIT_MINUTES),
+      this.#parts.locks.run(ctx, repository, markCommand(snapshotId), REMOVAL_WAIT_MINUTES),
     );
-    const isRemoved = await hasWorked(this.forget(ctx, repository, [id]));
+    const isRemoved = await hasWorked(this.forget(ctx, repository, [snapshotId]));
     return isMarked || isRemoved;
   }
 
@@ -294,78 +339,56 @@ export class JobRestic implements Restic {
     if (errors.some(isFailedRemoval)) throw failureOf(commands.attemptOn(repository), 0, errors);
   }
 
+  async #locate(ctx: Ctx, repository: Repository, id: string): Promise<Located> {
+    if (sharedPrefixOf(id) === null) return { snapshotId: id };
+    if (!this.#located.has(id)) {
+      const shared = await this.#readShared(ctx, repository, [id]);
+      for (const one of shared.backups())
+        this.#located.set(one.id, { snapshotId: shared.snapshotIdOf(one), part: one.name });
+    }
+    const located = this.#located.get(id);
+    if (located) return located;
+    throw this.#error(repository, `it has no backup ${id.slice(0, 8)}`);
+  }
+
+  /** Reads the shared snapshots that have any of these backups. */
+  async #readShared(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {
+    const prefixes = [...new Set(ids.flatMap((id) => sharedPrefixOf(id) ?? []))];
+    const list = new SnapshotList();
+    for (let first = 0; first < prefixes.length; first += LIST_BATCH)
+      await this.#readSnapshots(ctx, repository, list, ['--', ...prefixes.slice(first, first + LIST_BATCH)]);
+    return list;
+  }
+
+  /** Calls at the same time share one check. */
   async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {
     const record = JSON.stringify(repository);
-    const last = this.#checked.get(repository.name);
-    if (last?.record === record && performance.now() - last.at < CHECKED_MS) return;
-    if ((await this.#parts.setup.identify(ctx, repository)) !== repository.id)
-      throw repositoryError(
-        this.#parts.commands.attemptOn(repository),
-        'missing',
-        'another repository is there',
+    const isChecked = () => {
+      const last = this.#checked.get(repository.name);
+      return last?.record === record && performance.now() - last.at < CHECKED_MS;
+    };
+    // A check that fails is repeated, because its caller may only have been canceled.
+    const running = this.#checking.get(record);
+    if (running && !isChecked())
+      await unlessAborted(
+        running.catch(() => undefined),
+        ctx.signal,
       );
-    this.#checked.set(repository.name, { record, at: performance.now() });
+    if (isChecked()) return;
+    const checking = this.#parts.setup.identify(ctx, repository).then((id) => {
+      if (id !== repository.id)
+        throw repositoryError(
+          this.#parts.commands.attemptOn(repository),
+          'missing',
+          'another repository is there',
+        );
+      this.#checked.set(repository.name, { record, at: performance.now() });
+    });
+    this.#checking.set(record, checking);
+    await checking.finally(() => this.#checking.delete(record));
   }
 
   #error(repository: Repository, detail: string): RepositoryError {
     return repositoryError(this.#parts.commands.attemptOn(repository), 'failed', detail);
   }
-}
-
-function pathInBackup(pathInVolume: string): string {
-  return path.resolve(DATA_PATH, `.${path.resolve('/', pathInVolume)}`);
-}
-
-function backupCommand({ dataDirectory, files, identity, image, live }: BackupRequest): ResticCommand {
-  const mounts =
-    dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
-  const tops = [
-    ...((image ?? dataDirectory ?? live) === undefined ? [] : [DATA_PATH]),
-    ...files.map((file) => file.path.split('/', 2).join('/')),
-  ];
-  const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
-  const excludes = (live?.excludes ?? []).map((pattern) => `--exclude=${pattern}`);
-  const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
-  return {
-    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...excludes, ...new Set(tops)],
-    files,
-    mounts: live ? [live.mount] : mounts,
-    ...(image && imageAccessOf(image)),
-    ...(tops.includes(DATA_PATH) && {
-      keepsAttributes: true,
-      wrapper: live ? [] : scanWrapper(files.length),
-    }),
-    capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
-  };
-}
-
-/** The marker's host `_incomplete` is not a valid volume name, so it cannot collide with a backup. */
-function markCommand(id: string): ResticCommand {
-  const tags = [OWN_TAG, `${INCOMPLETE_TAG}${id}`].map((tag) => `--tag=${tag}`);
-  return {
-    words: ['backup', '--json', '--host=_incomplete', ...tags, '/openebs'],
-    files: [{ path: '/openebs/incomplete', content: `Snapshot ${id} lacks files.\n` }],
-  };
-}
-
-/**
- * Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and
- * mode back.
- */
-function restoreCommand(request: ResticRestoreRequest): ResticCommand {
-  const { dataDirectory, deletesOthers = false, guards, id, paths = ['/'], verifies = false } = request;
-  if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
-  const includes = paths.map((one) => `--include=${pathInBackup(one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
-  const options = [
-    `--target=${RESTORE_ROOT}`,
-    `--delete=${String(deletesOthers)}`,
-    `--verify=${String(verifies)}`,
-  ];
-  return {
-    words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', id],
-    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false, ...guards }],
-    keepsAttributes: true,
-    capabilities: WRITING,
-    avoidsCache: verifies,
-  };
 }

@@ -20,6 +20,9 @@ export const configMessage = z.object({ id });
 /** The first line of the backup of a volume: how many files it must save (backup-files.ts). */
 export const scanMessage = z.object({ message_type: z.literal('scan'), files: z.int() });
 
+/** The first line of a shared snapshot: the tags of its parts, with their numbers (backup-files.ts). */
+export const partsMessage = z.object({ message_type: z.literal('parts'), tags: z.array(z.string()) });
+
 /** The progress of `backup`. */
 export const backupStatus = z.object({
   message_type: z.literal('status'),
@@ -54,7 +57,7 @@ export const snapshotMessage = z.object({
   tags: z.array(z.string()),
   summary: totals.prefault({}),
 });
-const node = z.object({ path: z.string().startsWith(`${DATA_PATH}/`), type: z.string(), size: count });
+const node = z.object({ path: z.string(), type: z.string(), size: count });
 
 export function sizesOf(
   summary: z.infer<typeof totals>,
@@ -76,10 +79,12 @@ export function parseDamagedIds(text: string): string[] {
   });
 }
 
-/** Reads the answer to `ls`. */
-export function parseEntries(text: string): BackupEntry[] {
+/** Reads the answer to `ls`, and returns what is below this directory of the snapshot. */
+export function parseEntries(text: string, top = DATA_PATH): BackupEntry[] {
   return text.split('\n').flatMap((line) => {
     const { data } = node.safeParse(parseJson(line));
-    return data ? [{ path: data.path.slice(DATA_PATH.length), type: data.type, sizeBytes: data.size }] : [];
+    return data?.path.startsWith(`${top}/`)
+      ? [{ path: data.path.slice(top.length), type: data.type, sizeBytes: data.size }]
+      : [];
   });
 }

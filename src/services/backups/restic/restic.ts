@@ -87,6 +87,12 @@ export class NoRoomError extends AppError {
   }
 }
 
+/** Returns the error of `forget` for a backup whose snapshot has others. */
+export function sharedSnapshotError({ id, name }: Pick<Backup, 'id' | 'name'>): AppError {
+  const cause = `backup ${id.slice(0, 8)} of ${name} shares its restic snapshot with other small directories`;
+  return new AppError('invalid_argument', `${cause}: remove the whole backup of its project instead`);
+}
+
 /** Gets the progress of a call, about once a second. */
 export type OnProgress = (doneBytes: number, totalBytes: number) => void;
 
@@ -110,6 +116,12 @@ export interface BackupRequest {
   readonly live?: LiveFiles | undefined;
   /** Files below `/openebs` and `/files` (format.ts). */
   readonly files: readonly JobFile[];
+  readonly onProgress?: OnProgress | undefined;
+}
+
+/** The backups of small directories of one run. Their identities differ only in name and position. */
+export interface SharedRequest {
+  readonly parts: readonly (Pick<BackupRequest, 'files' | 'identity'> & { readonly live: LiveFiles })[];
   readonly onProgress?: OnProgress | undefined;
 }
 
@@ -182,6 +194,8 @@ export interface Restic {
   listAll(ctx: Ctx, repository: Repository, ids?: readonly string[]): Promise<Backup[]>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
+  /** Like `backup` for each, at the cost of one. They share a snapshot, so they fail and go only together. */
+  backupTogether(ctx: Ctx, repository: Repository, request: SharedRequest): Promise<Backup[]>;
   /**
    * Restores files with their owners, modes, times, links, extended attributes and holes. Does not sync them.
    */
@@ -197,7 +211,7 @@ export interface Restic {
   check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void>;
   /**
    * Takes lost files out of the index, so that the next backups upload their data again. Deletes no backup.
-   * @returns the first 8 digits of the ID of each backup that lacks data
+   * @returns the first 8 digits of the ID of each snapshot that lacks data
    */
   repair(ctx: Ctx, repository: Repository): Promise<string[]>;
   /**
@@ -205,7 +219,10 @@ export interface Restic {
    * that fails.
    */
   invalidate(ctx: Ctx, repository: Repository, id: string): Promise<boolean>;
-  /** Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups. */
+  /**
+   * Removes these backups. Their data stays until `prune`. Waits up to 10 minutes for running backups.
+   * @throws `invalid_argument`, and removes none, if one shares its snapshot with a backup that would stay
+   */
   forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void>;
   /**
    * Deletes the data that no backup needs. Backups wait meanwhile, and it can take long: call it once a day

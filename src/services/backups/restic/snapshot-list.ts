@@ -7,6 +7,7 @@ import { parseJson } from '../../../lib/json.js';
 import { type Backup, byTime, FILES_TAG, identityOf, INCOMPLETE_TAG, SPARSE_LIST_TAG } from '../format.js';
 import { MAX_BACKUPS } from '../limits.js';
 import { sizesOf, snapshotMessage } from './messages.js';
+import { partsOf } from './shared-snapshots.js';
 
 /** A snapshot of the plugin has about 1 KiB, and that of a directory also has its exclusions. */
 const MAX_SNAPSHOT_BYTES = 1 << 20;
@@ -16,6 +17,8 @@ const [QUOTE, BACKSLASH, OPEN, CLOSE] = Buffer.from('"\\{}');
 export class SnapshotList {
   readonly #backups: Backup[] = [];
   readonly #markedIds = new Set<string>();
+  /** The ID of each backup in a shared snapshot -> that of the snapshot. */
+  readonly #sharedIds = new Map<string, string>();
   /** The text of the current snapshot, as far as it fits. */
   readonly #text = Buffer.allocUnsafe(MAX_SNAPSHOT_BYTES);
   #bytes = 0;
@@ -32,8 +35,14 @@ export class SnapshotList {
   /** Returns the backups of the plugin, also the incomplete ones, the oldest first. */
   backups(): Backup[] {
     return this.#backups
-      .map((one): Backup => (this.#markedIds.has(one.id) ? { incomplete: 'marked', ...one } : one))
+      .map((one): Backup =>
+        this.#markedIds.has(this.snapshotIdOf(one)) ? { incomplete: 'marked', ...one } : one,
+      )
       .toSorted(byTime);
+  }
+
+  snapshotIdOf({ id }: Backup): string {
+    return this.#sharedIds.get(id) ?? id;
   }
 
   #addByte(byte: number): void {
@@ -57,6 +66,10 @@ export class SnapshotList {
     for (const tag of tags) {
       const [, markedId] = MARK.exec(tag) ?? [];
       if (markedId !== undefined && this.#markedIds.size < MAX_BACKUPS) this.#markedIds.add(markedId);
+    }
+    for (const part of partsOf({ id, tags, time, ...sizesOf(summary) })) {
+      this.#sharedIds.set(part.id, id);
+      this.#backups.push(lacksFiles(snapshot) ? { ...part, incomplete: 'lacks files' } : part);
     }
     const identity = identityOf(hostname, tags);
     if (identity === null) return;

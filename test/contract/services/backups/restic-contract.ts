@@ -3,7 +3,7 @@
  * with the real program.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
+import { type BackupIdentity, DIRECTORY_FILE, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import {
   type Repository,
   RepositoryError,
@@ -146,6 +146,60 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       expect(await listIds()).toEqual([intact.id, damaged.id]);
       await restic.forget(ctx, repository, [damaged.id.slice(0, 8)]);
       await check();
+    });
+
+    /** The name of the first begins that of the second. */
+    function backUpTogether() {
+      world.write(FILES);
+      const parts = ['app', 'app-2'].map((name, index) => ({
+        identity: { ...IDENTITY, type: 'directory', name, sequence: index + 1 } as const,
+        live: {
+          mount: { source: dataDirectory, target: '/data', isReadOnly: true },
+          excludes: index === 0 ? [] : ['/data/logs\\*', 'o*d'],
+        },
+        files: [{ path: DIRECTORY_FILE, content: name }],
+      }));
+      return restic.backupTogether(ctx, repository, { parts });
+    }
+
+    it('lists, reads and restores each backup of a shared snapshot by itself', async () => {
+      const made = await backUpTogether();
+      const [first, second] = [made[0]!.id, made[1]!.id];
+      expect(await restic.list(ctx, repository)).toMatchObject(
+        made.map((one) => ({ ...one, time: expect.any(String) as string })),
+      );
+      expect(made).toMatchObject([
+        { ...IDENTITY, type: 'directory', name: 'app', sequence: 1, sizeBytes: 15, fileCount: 5 },
+        { ...IDENTITY, type: 'directory', name: 'app-2', sequence: 2, sizeBytes: 6, fileCount: 3 },
+      ]);
+      expect(await restic.listAll(ctx, repository, [second])).toMatchObject([{ id: second }]);
+      const description = { id: second, path: DIRECTORY_FILE, maxBytes: 100 };
+      expect(await restic.readFile(ctx, repository, description)).toBe('app-2');
+      const entries = await restic.listFiles(ctx, repository, second, ['/']);
+      expect(entries.map(({ path }) => path).toSorted()).toEqual(['/logs', '/top']);
+      await restic.restore(ctx, repository, { id: second, dataDirectory, deletesOthers: true });
+      expect(world.read()).toEqual({ '/top': 'one', '/logs/a': 'two' });
+      world.write({ '/new': 'five' });
+      await restic.restore(ctx, repository, {
+        id: first,
+        dataDirectory,
+        paths: ['/logs*'],
+        deletesOthers: true,
+        verifies: true,
+      });
+      expect(world.read()).toEqual({ '/new': 'five', '/logs*/c': 'four' });
+    });
+
+    it('removes and invalidates the backups of a shared snapshot only together', async () => {
+      const idsOf = async () => (await backUpTogether()).map(({ id }) => id);
+      const [first, second, third] = [await idsOf(), await idsOf(), await idsOf()];
+      await expect(restic.forget(ctx, repository, [...first, second[0]!])).rejects.toThrow(
+        'shares its restic',
+      );
+      expect(await listIds()).toHaveLength(6);
+      await restic.forget(ctx, repository, first);
+      expect(await restic.invalidate(ctx, repository, third[1]!)).toBe(true);
+      expect(await listIds()).toEqual(second);
     });
 
     it('removes only the backups that it is given, and a prune leaves the others complete', async () => {

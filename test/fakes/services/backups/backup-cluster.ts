@@ -148,6 +148,8 @@ export class BackupCluster extends UndoCluster {
           list: (caller, repository) => this.restic.list(caller, repository),
           backup: (caller, repository, request) =>
             this.restic.backup(caller, repository, this.#mount(request)),
+          backupTogether: (caller, repository, request) =>
+            this.restic.backupTogether(caller, repository, request),
           forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
           invalidate: (caller, repository, id) => this.restic.invalidate(caller, repository, id),
           readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),

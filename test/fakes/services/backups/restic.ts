@@ -3,6 +3,7 @@
  * contract/services/backups/restic-contract.ts.
  */
 import { createHash } from 'node:crypto';
+import { matchesGlob } from 'node:path';
 import { expect } from 'vitest';
 import { type Backup, byTime } from '../../../../src/services/backups/format.js';
 import {
@@ -19,7 +20,10 @@ import {
   type Restic,
   type RestoreTotals,
   type ResticRestoreRequest,
+  type SharedRequest,
+  sharedSnapshotError,
 } from '../../../../src/services/backups/restic/restic.js';
+import { partIdOf, sharedPrefixOf } from '../../../../src/services/backups/restic/shared-snapshots.js';
 import type { Ctx } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
@@ -42,7 +46,17 @@ export interface StoredBackup {
 
 const sha256 = (text: string) => createHash('sha256').update(text).digest('hex');
 const isBelow = (path: string, top: string) => top === '/' || path === top || path.startsWith(`${top}/`);
+const snapshotOf = (id: string) => sharedPrefixOf(id) ?? id;
 const sizeOf = (files: FakeFiles) => Object.values(files).join('').length;
+
+/** A pattern is a path with escapes, or a name with stars. */
+function isExcluded(path: string, patterns: readonly string[]): boolean {
+  return patterns.some((pattern) =>
+    pattern.startsWith('/')
+      ? isBelow(`/data${path}`, pattern.replaceAll(/\\(.)/g, '$1'))
+      : path.split('/').some((name) => matchesGlob(name, pattern)),
+  );
+}
 
 /** Returns the record of a repository. */
 export function fakeRepository(name = 'main', fields: Partial<Repository> = {}): Repository {
@@ -116,13 +130,18 @@ export class FakeRestic implements Restic {
 
   async backup(ctx: Ctx, { name }: Repository, request: BackupRequest): Promise<Backup> {
     await this.#begin('backup', ctx);
-    const data = this.directories.get(request.dataDirectory ?? request.live?.mount.source ?? '') ?? {};
+    return this.#store(name, request, sha256(String(++this.#count)));
+  }
+
+  #store(name: string, request: BackupRequest, id: string): Backup {
+    const found = this.directories.get(request.dataDirectory ?? request.live?.mount.source ?? '') ?? {};
+    const excludes = request.live?.excludes ?? [];
+    const data = Object.fromEntries(Object.entries(found).filter(([path]) => !isExcluded(path, excludes)));
     const files = Object.fromEntries(request.files.map(({ path, content }) => [path, String(content)]));
     const sizeBytes = sizeOf(data);
-    this.#count += 1;
     const backup: Backup = {
       ...request.identity,
-      id: sha256(String(this.#count)),
+      id,
       time: request.identity.takenAt ?? this.now().toISOString(),
       sizeBytes,
       fileCount: Object.keys(data).length + request.files.length,
@@ -131,6 +150,12 @@ export class FakeRestic implements Restic {
     request.onProgress?.(sizeBytes, sizeBytes);
     this.stored.push({ repository: name, backup, data, files });
     return backup;
+  }
+
+  async backupTogether(ctx: Ctx, repository: Repository, { parts }: SharedRequest): Promise<Backup[]> {
+    await this.#begin('backupTogether', ctx);
+    const snapshotId = sha256(String(++this.#count));
+    return parts.map((part) => this.#store(repository.name, part, partIdOf(snapshotId, part.identity.name)));
   }
 
   async restore(ctx: Ctx, repository: Repository, request: ResticRestoreRequest): Promise<RestoreTotals> {
@@ -177,18 +202,26 @@ export class FakeRestic implements Restic {
 
   async repair(ctx: Ctx, repository: Repository): Promise<string[]> {
     await this.#begin('repair', ctx);
-    return this.#damagedIn(repository).map(({ backup }) => backup.id.slice(0, 8));
+    return this.#damagedIn(repository).map(({ backup }) => snapshotOf(backup.id).slice(0, 8));
   }
 
   async invalidate(ctx: Ctx, _repository: Repository, id: string): Promise<boolean> {
     await this.#begin('invalidate', ctx);
-    this.stored = this.stored.filter(({ backup }) => backup.id !== id);
+    this.stored = this.stored.filter(({ backup }) => snapshotOf(backup.id) !== snapshotOf(id));
     return true;
   }
 
   async forget(ctx: Ctx, _repository: Repository, ids: readonly string[]): Promise<void> {
     await this.#begin('forget', ctx);
-    this.stored = this.stored.filter(({ backup }) => !ids.some((id) => backup.id.startsWith(id)));
+    const isNamed = ({ id: own }: Backup) =>
+      ids.some((id) => own.startsWith(id) || snapshotOf(own).startsWith(id));
+    const staying = this.stored.filter(({ backup }) => !isNamed(backup));
+    const torn = this.stored.find(
+      ({ backup }) =>
+        isNamed(backup) && staying.some((one) => sharedPrefixOf(one.backup.id) === snapshotOf(backup.id)),
+    );
+    if (torn) throw sharedSnapshotError(torn.backup);
+    this.stored = staying;
   }
 
   prune(ctx: Ctx): Promise<void> {

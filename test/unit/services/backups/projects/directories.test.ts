@@ -584,3 +584,49 @@ it('backs up the other volumes of a protected project separately after two failu
   expect(daysOfAll(cluster)).toEqual(Array(3).fill('03'));
   expect(cluster.reported.slice(-2)).toEqual(['failed db: db is unreadable', 'ok files']);
 });
+
+const SETTINGS = ['/srv/shop/a', '/srv/shop/b', '/srv/shop/c'];
+
+/** The library is large. */
+async function startWithSettings(): Promise<BackupCluster> {
+  const cluster = await start({ backup: 'daily:1' });
+  cluster.scans.set(LIBRARY, { bytes: 2 ** 30 });
+  cluster.binds.push(...SETTINGS);
+  for (const one of SETTINGS) cluster.restic.directories.set(one, { '/content': one.repeat(1000) });
+  return cluster;
+}
+
+const daysOfSettings = ({ restic }: BackupCluster) =>
+  restic.stored
+    .flatMap(
+      ({ backup: { name, time } }) => /^shop_([abc])-/.exec(name)?.[1]?.concat(time.slice(8, 10)) ?? [],
+    )
+    .join(' ');
+
+it('saves small directories with one start of restic, and removes them only together', async () => {
+  const cluster = await startWithSettings();
+  await checkOn(cluster, '2026-03-01');
+  expect(cluster.restic.calls.slice(0, 5)).toEqual(['list', 'backup', 'backupTogether', 'backup', 'backup']);
+  await checkOn(cluster, '2026-03-02');
+  expect(daysOfSettings(cluster)).toBe('a02 b02 c02');
+  cluster.restic.directories.set('/srv/shop/b', {});
+  await checkOn(cluster, '2026-03-03');
+  await expectReported(cluster, 'shop_b');
+  expect(daysOfSettings(cluster)).toBe('a02 b02 c02 a03 b03 c03');
+  expect(cluster.retentions).toEqual([null, null, null]);
+});
+
+it('saves the other small directories if one of them cannot be read', async () => {
+  const cluster = await startWithSettings();
+  const backUp = cluster.restic.backup.bind(cluster.restic);
+  const unreadable = new RepositoryError('incomplete', 'a file is unreadable');
+  vi.spyOn(cluster.restic, 'backupTogether').mockRejectedValue(unreadable);
+  vi.spyOn(cluster.restic, 'backup').mockImplementation((caller, repository, request) =>
+    request.identity.name.startsWith('shop_b-')
+      ? Promise.reject(unreadable)
+      : backUp(caller, repository, request),
+  );
+  await checkOn(cluster, '2026-03-01');
+  expect(daysOfSettings(cluster)).toBe('a01 c01');
+  expect(cluster.reported).toEqual([expect.stringContaining('not /srv/shop/b: a file is unreadable')]);
+});

@@ -1,0 +1,105 @@
+/** The commands of restic that read or write the files of a backup, with their mounts and rights. Pure. */
+import path from 'node:path';
+import { AppError } from '../../../errors.js';
+import { type BackupIdentity, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
+import { measureWrapper, scanWrapper } from './backup-files.js';
+import type { ResticCommand } from './commands.js';
+import { imageAccessOf } from './image.js';
+import type { BackupRequest, ResticRestoreRequest, SharedRequest } from './restic.js';
+import { partTagOf, pathInPart, sharedHostOf, sharedTagsOf } from './shared-snapshots.js';
+
+/** Where a repository has a backup. */
+export interface Located {
+  readonly snapshotId: string;
+  /** Its name, if it shares the snapshot. */
+  readonly part?: string;
+}
+
+export const RESTORE_ROOT = '/target';
+const READING = ['DAC_OVERRIDE'];
+const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
+
+export function pathBelow(top: string, pathInVolume: string): string {
+  return path.resolve(top, `.${path.resolve('/', pathInVolume)}`);
+}
+
+export function backupCommand({ dataDirectory, files, identity, image, live }: BackupRequest): ResticCommand {
+  const mounts =
+    dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
+  const tops = [
+    ...((image ?? dataDirectory ?? live) === undefined ? [] : [DATA_PATH]),
+    ...files.map((file) => file.path.split('/', 2).join('/')),
+  ];
+  const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
+  const excludes = (live?.excludes ?? []).map((pattern) => `--exclude=${pattern}`);
+  const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
+  return {
+    words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...excludes, ...new Set(tops)],
+    files,
+    mounts: live ? [live.mount] : mounts,
+    ...(image && imageAccessOf(image)),
+    ...(tops.includes(DATA_PATH) && {
+      keepsAttributes: true,
+      wrapper: live ? [] : scanWrapper(files.length),
+    }),
+    capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
+  };
+}
+
+/** Each part is a path of the snapshot, so restic compares it only with one that has them all. */
+export function sharedCommand(common: BackupIdentity, { parts }: SharedRequest): ResticCommand {
+  const inPart = ({ name }: BackupIdentity, one: string) =>
+    one.startsWith('/') ? pathInPart(name, one) : one;
+  const excludes = parts.flatMap(({ identity, live }) =>
+    live.excludes.map((one) => `--exclude=${inPart(identity, one)}`),
+  );
+  const tags = sharedTagsOf(common).map((tag) => `--tag=${tag}`);
+  const tops = [...parts.map(({ identity }) => inPart(identity, DATA_PATH)), '/openebs'];
+  return {
+    words: ['backup', '--json', `--host=${sharedHostOf(common)}`, ...tags, ...new Set(excludes), ...tops],
+    files: parts.flatMap(({ files, identity }) =>
+      files.map((file) => ({ ...file, path: inPart(identity, file.path) })),
+    ),
+    mounts: parts.map(({ identity, live: { mount } }) => ({
+      ...mount,
+      target: inPart(identity, mount.target),
+    })),
+    keepsAttributes: true,
+    wrapper: measureWrapper(parts.map(({ identity }) => partTagOf(identity))),
+    capabilities: READING,
+  };
+}
+
+/** The marker's host `_incomplete` is not a valid volume name, so it cannot collide with a backup. */
+export function markCommand(id: string): ResticCommand {
+  const tags = [OWN_TAG, `${INCOMPLETE_TAG}${id}`].map((tag) => `--tag=${tag}`);
+  return {
+    words: ['backup', '--json', '--host=_incomplete', ...tags, '/openebs'],
+    files: [{ path: '/openebs/incomplete', content: `Snapshot ${id} lacks files.\n` }],
+  };
+}
+
+/**
+ * Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and
+ * mode back.
+ */
+export function restoreCommand(request: ResticRestoreRequest, { part, snapshotId }: Located): ResticCommand {
+  const { dataDirectory, deletesOthers = false, guards, paths = ['/'], verifies = false } = request;
+  if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
+  // In a shared snapshot, `/data` is the root and `/NAME` the directory, so that restic writes nothing above.
+  const [source, top] =
+    part === undefined ? [snapshotId, DATA_PATH] : [`${snapshotId}:${DATA_PATH}`, `/${part}`];
+  const includes = paths.map((one) => `--include=${pathBelow(top, one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
+  const options = [
+    `--target=${RESTORE_ROOT}`,
+    `--delete=${String(deletesOthers)}`,
+    `--verify=${String(verifies)}`,
+  ];
+  return {
+    words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', source],
+    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${top}`, isReadOnly: false, ...guards }],
+    keepsAttributes: true,
+    capabilities: WRITING,
+    avoidsCache: verifies,
+  };
+}
