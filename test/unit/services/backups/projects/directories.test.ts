@@ -36,6 +36,7 @@ async function start(
   labels: Record<string, string> = {},
 ): Promise<BackupCluster> {
   const cluster = await BackupCluster.start();
+  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
   await cluster.create('one', 'db', 'rows', options);
   cluster.labels.set('app', { [PROJECT_LABEL]: 'shop', ...labels });
   cluster.files.set('/srv/shop/compose.yml', 'services: { app: {} }');
@@ -47,7 +48,6 @@ async function start(
 
 async function protect(cluster: BackupCluster, changes: Partial<Protection> = {}): Promise<void> {
   const { reports, tracker } = cluster.trackings.get('one')!;
-  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
   const protection = {
     since: new Date().toISOString(),
     options: {},
@@ -448,7 +448,6 @@ it('still has the files and the directories after the containers and the files a
 
 it('takes no schedule from a forged record of the project', async () => {
   const cluster = await start({});
-  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
   await cluster.trackings.get('one')!.tracker.inspect(ctx, 'shop');
   await forgeProtection(cluster, { since: '', options: {}, kept: [], excluded: [], converted: [] });
   await checkOn(cluster, '2026-03-01');
