@@ -38,11 +38,11 @@ sub measure {
     exec { $restic[0] } @restic, map { "--tag=$_" } @tags or die "cannot run restic: $!\n";
 }
 
-# The plugin excludes whole paths, and names with stars.
+# The plugin uses only escapes, a star in a name, and /**/ for any number of directories.
 sub pattern_of {
     my ($exclude) = @_;
-    my $pattern = $exclude =~ s{\\(.)|(\*)|(.)}{defined $2 ? '[^/]*' : quotemeta($1 // $3)}gser;
-    return ($exclude =~ m{\A/} ? '\A' : '/') . $pattern . '\z';
+    my %wildcards = ('/**/' => '/(?:.*/)?', '*' => '[^/]*');
+    return '\A' . ($exclude =~ s{\\(.)|(/\*\*/|\*)|(.)}{defined $2 ? $wildcards{$2} : quotemeta($1 // $3)}gser) . '\z';
 }
 
 sub count_files {

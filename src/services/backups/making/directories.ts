@@ -115,11 +115,9 @@ export function uploadTogether(
 }
 
 /** True if the start of restic would take longer than reading the place. */
-export function mayShareSnapshot({ scans }: Project, { backup, source }: DirectoryPlace): boolean {
+export function mayShareSnapshot({ scans }: Project, { source }: DirectoryPlace): boolean {
   const { bytes = Infinity, files = Infinity } = scans.get(source) ?? {};
-  // restic would leave out a part with such a name.
-  const isLikeLeftover = LEFTOVERS.some((pattern) => path.matchesGlob(backup, pattern));
-  return bytes <= MAX_SHARING_BYTES && files <= MAX_SHARING_FILES && !isLikeLeftover;
+  return bytes <= MAX_SHARING_BYTES && files <= MAX_SHARING_FILES;
 }
 
 async function withPart<Result>(

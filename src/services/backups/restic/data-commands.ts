@@ -48,15 +48,16 @@ export function backupCommand({ dataDirectory, files, identity, image, live }: B
 
 /** Each part is a path of the snapshot, so restic compares it only with one that has them all. */
 export function sharedCommand(common: BackupIdentity, { parts }: SharedRequest): ResticCommand {
-  const inPart = ({ name }: BackupIdentity, one: string) =>
-    one.startsWith('/') ? pathInPart(name, one) : one;
+  const inPart = ({ name }: BackupIdentity, one: string) => pathInPart(name, one);
+  // A name would otherwise be left out of all parts.
+  const asPath = (pattern: string) => (pattern.startsWith('/') ? pattern : `${DATA_PATH}/**/${pattern}`);
   const excludes = parts.flatMap(({ identity, live }) =>
-    live.excludes.map((one) => `--exclude=${inPart(identity, one)}`),
+    live.excludes.map((one) => `--exclude=${inPart(identity, asPath(one))}`),
   );
   const tags = sharedTagsOf(common).map((tag) => `--tag=${tag}`);
   const tops = [...parts.map(({ identity }) => inPart(identity, DATA_PATH)), '/openebs'];
   return {
-    words: ['backup', '--json', `--host=${sharedHostOf(common)}`, ...tags, ...new Set(excludes), ...tops],
+    words: ['backup', '--json', `--host=${sharedHostOf(common)}`, ...tags, ...excludes, ...tops],
     files: parts.flatMap(({ files, identity }) =>
       files.map((file) => ({ ...file, path: inPart(identity, file.path) })),
     ),
