@@ -9,7 +9,7 @@ import type { RecordedChange } from '../../../cluster/state/record-cache.js';
 import { repositoryNamePattern, repositoryRecord } from './repository-record.js';
 import type { Comparison } from '../../../cluster/state/state.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
-import { backupPlanOf } from '../backup-plan.js';
+import { backupPlanOf, repositoryNamesOf } from '../backup-plan.js';
 import type { RepositoryAccess } from '../restic/access.js';
 import { type Location, parseLocation, publicUrlOf } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
@@ -151,10 +151,10 @@ export class RepositoryService {
    * @throws `not_found`; `conflict`
    */
   async remove(ctx: Ctx, name: string, isForced: boolean, isPreview = false): Promise<void> {
-    const { records, repositories, state } = this.#deps;
+    const { repositories, state } = this.#deps;
     const entry = await state.get(ctx, backupKeys.repository(name));
     const repository = await repositories.get(ctx, name);
-    if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
+    if (!isForced) rejectIfUsed(this.#deps, name, (await repositories.get(ctx)).name === name);
     if (isPreview) return;
     await forgetBackupsIn(ctx, this.#deps, name);
     await this.#write(ctx, 'destroy', repository, unchanged(backupKeys.repository(name), entry));
@@ -234,7 +234,7 @@ function rejectOtherSettings(existing: Repository, { credentials, ...fields }: R
 }
 
 /** Without the repository, the backups of its volumes would fail, or silently go to the next repository. */
-function rejectIfUsed(records: BackupDeps['records'], name: string, isDefault: boolean): void {
+function rejectIfUsed({ projects, records }: BackupDeps, name: string, isDefault: boolean): void {
   const defaults = knownDefault(records);
   const isUsedBy = (repository: string, hasSchedule: boolean) =>
     repository === '' ? isDefault && hasSchedule : repository === name;
@@ -243,6 +243,8 @@ function rejectIfUsed(records: BackupDeps['records'], name: string, isDefault: b
     return volume.status !== 'removing' && isUsedBy(repository, schedule.size > 0);
   });
   const users = volumes.map((volume) => `volume ${volume.name}`);
+  for (const project of projects.owners())
+    if (repositoryNamesOf(project.protection).includes(name)) users.unshift(`project ${project.name}`);
   if (defaults && isUsedBy(defaults.backupRepository, !['', 'none'].includes(defaults.backupSchedule)))
     users.unshift('"docker openebs backup default"');
   if (users.length === 0) return;
@@ -267,13 +269,9 @@ function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
 
 /**
  * Clears the summaries of backups in a removed repository. The cluster can no longer restore these, and an
- * empty repository may get the same name. Only its own host can change the summary of a project.
+ * empty repository may get the same name. `ProjectSummaries` does the same for projects.
  */
-async function forgetBackupsIn(
-  ctx: Ctx,
-  { node, records, summaries }: BackupDeps,
-  name: string,
-): Promise<void> {
+async function forgetBackupsIn(ctx: Ctx, { records }: BackupDeps, name: string): Promise<void> {
   const isInRepository = ({ last, lost }: Summary) => (last ?? lost)?.repository === name;
   const isAffected = (volume: VolumeRecord) => isInRepository(summaryOf(volume));
   const forgotten = {
@@ -287,19 +285,5 @@ async function forgetBackupsIn(
   for (const volume of records.volumes().filter(isAffected))
     await records.change(ctx, volume, (now) =>
       isAffected(now) ? withSummary(now, (summary) => ({ ...summary, ...forgotten })) : now,
-    );
-  for (const project of summaries.known().filter((one) => one.node === node && isInRepository(one)))
-    await summaries.change(
-      ctx,
-      project.name,
-      (now) =>
-        now && {
-          ...now,
-          last: undefined,
-          lost: undefined,
-          lastProven: undefined,
-          drops: undefined,
-          rehearsal: undefined,
-        },
     );
 }

@@ -4,6 +4,7 @@ import { rolledBackIn } from '../../format.js';
 import { afterReturnTo, inDirectory, parseProjectName } from '../../../projects/front.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
+import { repositoryNamesOf } from '../../backup-plan.js';
 import type { BackupDeps } from '../../deps.js';
 import type { Outcome } from './request.js';
 
@@ -30,9 +31,13 @@ export async function adoptProject(
     ...inDirectory({ ...former, directory: configuration.source.directory }, request.directory),
     since: new Date().toISOString(),
   };
-  const repository = protection?.options['backup-repo'];
-  if (protection && repository && !deps.repositories.known().some(({ name }) => name === repository))
-    protection.options = { ...protection.options, 'backup-repo': request.repository };
+  const named = repositoryNamesOf(protection).filter(Boolean);
+  const known = named.filter((one) => deps.repositories.known().some(({ name }) => name === one));
+  if (protection && known.length < named.length)
+    protection.options = {
+      ...protection.options,
+      'backup-repo': [...new Set([...known, request.repository])].join(','),
+    };
   const { excluded = [], kept = [] } = protection ?? {};
   const dropped = kept.filter((key) => key.startsWith('/') && !agreed.includes(key));
   if (protection) protection.kept = kept.filter((key) => !dropped.includes(key));
