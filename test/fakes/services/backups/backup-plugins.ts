@@ -1,4 +1,5 @@
 /** Whole plugins in memory, with backups. Host one has added the repository `main`, unless a test says no. */
+import { basename } from 'node:path';
 import { vi } from 'vitest';
 import { plugin as backups } from '../../../../src/services/backups/plugin.js';
 import * as rehearsalNetwork from '../../../../src/services/backups/projects/rehearsal-network.js';
@@ -25,7 +26,7 @@ export class BackupPlugins extends PluginCluster {
     vi.spyOn(resticBuild, 'buildRestic').mockReturnValue({
       restic,
       setup: {
-        identify: (_ctx, { name }) => Promise.resolve(fakeRepository(name).id),
+        identify: (_ctx, { url }) => Promise.resolve(fakeRepository(basename(url)).id),
         create: () => Promise.resolve(),
         scanHostKeys: () => Promise.resolve(undefined),
       },
