@@ -90,6 +90,8 @@ export interface DirectoryUpload {
   readonly project: Project;
   /** All places of the project. */
   readonly places: readonly SavedPlace[];
+  /** `ownPathsOf`, which the places of one snapshot ask only once. */
+  readonly findOwnPaths: () => Promise<string[]>;
   readonly onProgress: OnProgress;
 }
 
@@ -141,7 +143,7 @@ async function withPart<Result>(
       if (!mount.isVolume) rejectChangedPaths(upload.project, { [source]: mount.source });
       return use({
         identity,
-        live: { mount, excludes: await excludesOf(ctx, deps, upload, mount.source) },
+        live: { mount, excludes: await excludesOf(deps, upload, mount.source) },
         files: [{ path: DIRECTORY_FILE, content }],
       });
     });
@@ -156,31 +158,38 @@ async function withPart<Result>(
  * @param realPath that of the place
  */
 async function excludesOf(
-  ctx: Ctx,
-  { config, userDisk, pathMounts, paths }: BackupDeps,
-  { place, places, repository }: DirectoryUpload,
+  { pathMounts }: BackupDeps,
+  { findOwnPaths, place, places }: DirectoryUpload,
   realPath: string,
 ): Promise<string[]> {
   if (place.kind === 'local volume') return [];
-  const location = parseLocation(repository.url);
   const others = places
     .filter((one) => (one.backup !== undefined || one.isLeftOut) && isWithin(one.source, place.source))
     .map(({ source }) => path.join(realPath, path.relative(place.source, source)));
-  const own = [
-    ['the state directory', paths.state],
-    ['the data directory', config.dataDirectory],
-    [`repository ${repository.name}`, location.kind === 'directory' ? location.path : undefined],
-  ] as const;
-  const real = await Promise.all(
-    own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, userDisk, name, one))),
-  );
   const mounted = pathMounts.all().map((one) => one.path);
-  const inside = [...others, ...mounted, ...real].filter(
+  const inside = [...others, ...mounted, ...(await findOwnPaths())].filter(
     (other) => other !== realPath && isWithin(other, realPath),
   );
   const literal = (other: string) =>
     path.join(DATA_PATH, path.relative(realPath, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
   return [...inside.map(literal), ...LEFTOVERS];
+}
+
+/** Returns the real paths of the plugin's own directories, which no backup may contain. */
+export function ownPathsOf(
+  ctx: Ctx,
+  { config, paths, userDisk }: BackupDeps,
+  repository: Repository,
+): Promise<string[]> {
+  const location = parseLocation(repository.url);
+  const own = [
+    ['the state directory', paths.state],
+    ['the data directory', config.dataDirectory],
+    [`repository ${repository.name}`, location.kind === 'directory' ? location.path : undefined],
+  ] as const;
+  return Promise.all(
+    own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, userDisk, name, one))),
+  );
 }
 
 /** No Compose file names these directories, so an untrusted link needs another remedy. */

@@ -13,6 +13,7 @@ import {
   type DirectoryUpload,
   findHold,
   mayShareSnapshot,
+  ownPathsOf,
   uploadDirectory,
   uploadTogether,
 } from './directories.js';
@@ -78,10 +79,20 @@ async function uploadGroup(
   try {
     const repository = await run.repositoryForHostFiles(ctx);
     const common = { lineage, source, run: run.id, kind: run.kind, upload: await run.openUpload.begin() };
+    let ownPaths: Promise<string[]> | undefined;
+    const findOwnPaths = () => (ownPaths ??= ownPathsOf(ctx, run.deps, repository));
     const uploads = group.map((place): DirectoryUpload => {
       const own = { type: 'directory', name: place.backup, ...positionOf?.(place.backup) } as const;
       const identity = { ...common, ...own, project: description.name, health };
-      return { repository, identity, place, project, places: description.places ?? [], onProgress };
+      return {
+        repository,
+        identity,
+        place,
+        project,
+        places: description.places ?? [],
+        findOwnPaths,
+        onProgress,
+      };
     });
     const [only, ...others] = uploads;
     const backups =
