@@ -12,7 +12,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { repositoryNamesOf } from '../backup-plan.js';
 import { type Backup, formatIds, formatSpans } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { VolumeBackup } from '../watch/backup-reports.js';
+import type { VolumeBackup } from '../watch/reports.js';
 import { describeLoss, reportEmptied } from './emptied.js';
 import { type ReadProject, readProject } from './projects.js';
 import { type PositionOf, releaseDirectories, uploadDirectories } from './run-directories.js';

@@ -4,13 +4,13 @@ import { AppError } from '../../../errors.js';
 import { type Backup, hasFiles } from '../format.js';
 import { type CheckRequest, hasProblem, type Repository, type Restic } from '../restic/restic.js';
 import { sharedPrefixOf } from '../restic/shared-snapshots.js';
-import type { BackupReports } from '../watch/backup-reports.js';
+import type { Reports } from '../watch/reports.js';
 import type { Repositories } from './repositories.js';
 
 export interface IntegrityDeps {
   readonly restic: Restic;
   readonly repositories: Repositories;
-  readonly reports: BackupReports;
+  readonly reports: Pick<Reports, 'repositoryChecked'>;
 }
 
 /** A backup that lacks data. */

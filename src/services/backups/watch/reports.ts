@@ -10,21 +10,45 @@ import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import type { Core } from '../../core.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
-import { failureOf, MAX_REASON_LENGTH, withRetentionEnd } from '../summary.js';
+import { failureOf, type KnownBackup, MAX_REASON_LENGTH, withRetentionEnd } from '../summary.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
 import type { ActionOf } from '../../../docker/event-names.js';
+
+/** A volume with the backup from which it was restored. */
+export interface RestoreReport extends VolumeBackup {
+  /** The values of `backup` and `backup-verify` at the time of that backup. */
+  readonly formerSchedules?: Readonly<Record<string, string>> | undefined;
+}
+
+/** A volume with one of its backups. */
+export interface VolumeBackup {
+  readonly volume: VolumeKey;
+  readonly backup: KnownBackup;
+}
+
+export interface FailedRun {
+  readonly volumes: readonly VolumeKey[];
+  /** For users, with the remedy, and without secrets. */
+  readonly reason: string;
+  /** Set if it was the backup of a whole project. */
+  readonly project?: string | undefined;
+}
 
 /** A record must stay small, so it names only this many drops, large ones first, and the newest one. */
 const MAX_OLD_DROPS = 4;
 
-export class Reports implements BackupReports {
+/**
+ * Each call can be repeated, and ignores volumes that were removed. It rejects only if shared state is
+ * unavailable, never because of a URL.
+ */
+export class Reports {
   readonly #core: Core;
 
   constructor(core: Core) {
     this.#core = core;
   }
 
+  /** Call it once for the whole run, when the repository has all of it. */
   async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
     for (const { volume, backup } of backups) {
       await this.#change(ctx, volume, (now) => ({
@@ -38,6 +62,7 @@ export class Reports implements BackupReports {
     await this.#announce(ctx, `The backup of ${subject} has succeeded.`);
   }
 
+  /** Call it also if a schedule cannot begin the backup, but not for a cancellation. */
   async backupFailed(ctx: Ctx, { volumes, reason, project }: FailedRun): Promise<void> {
     const failure = { ...failureOf(reason), project };
     for (const volume of volumes) {
@@ -50,6 +75,7 @@ export class Reports implements BackupReports {
     for (const volume of volumes) await this.#change(ctx, volume, (now) => withRetentionEnd(now, failure));
   }
 
+  /** @param reason the damage that a check has found; null if it is intact */
   async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
     const volumes = this.#core.records.volumes();
     if (reason === null) {
@@ -64,6 +90,7 @@ export class Reports implements BackupReports {
     this.#core.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
   }
 
+  /** Call it after each scheduled backup with all sharp drops of the volume. */
   async dropsFound(
     ctx: Ctx,
     volume: VolumeKey,
@@ -87,6 +114,7 @@ export class Reports implements BackupReports {
     });
   }
 
+  /** For a backup of the volume's own lineage. It becomes its last one, unless the volume has a newer one. */
   async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoreReport): Promise<void> {
     await this.#change(ctx, volume, (now) =>
       now.last && Date.parse(now.last.at) > Date.parse(backup.at)
