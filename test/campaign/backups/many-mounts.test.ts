@@ -42,7 +42,7 @@ describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
         .join(' ')} --keep mail_queue \\
         -o snapshots=none -o backup-repo=main,second`);
     const hasBoth = async () =>
-      (await mail.run('docker openebs project inspect mail')).match(/also in second\W+20/);
+      /also in second\W+20/.test(await mail.run('docker openebs project inspect mail'));
     await waitFor('both repositories have a backup', hasBoth, { everyMs: 5000 });
   }, 3 * LONG_WAIT_MS);
 
@@ -73,6 +73,8 @@ describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
 
   it('are missed within a minute if their directory is wiped', async () => {
     await mail.run('rm -r /var/lib/second/*');
-    await waitFor('status says so', async () => /repository second/.test(await status()), { everyMs: 5000 });
+    await waitFor('status says so', async () => (await status()).includes('repository second'), {
+      everyMs: 5000,
+    });
   });
 });
