@@ -125,3 +125,14 @@ it.each(['main,main', 'main,', 'main,missing'])('refuses backup-repo=%s', async 
   await composeUp(hosts, { mounts: ['db:/data'] });
   await expect(hosts.openebs(`project protect shop -o backup-repo=${names}`)).rejects.toThrow('backup-repo');
 });
+
+it('removes the second one only by force, and then reports that it is missing', async () => {
+  const hosts = await start();
+  await expect(hosts.openebs('backup repo rm s3 --yes')).rejects.toThrow('in use by project shop');
+  await hosts.openebs('backup repo rm s3 --force --yes');
+  await passDays(hosts, 1);
+  expect(seriesIn(hosts, 'main')).toEqual(['1 2', '1 2']);
+  expect((await problemsOf(hosts)).map(({ what }) => what)).toEqual([
+    expect.stringContaining('no backup repository "s3"'),
+  ]);
+});
