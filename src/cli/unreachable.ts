@@ -86,8 +86,8 @@ async function findReason(engine: EngineClient, socketPath: string): Promise<Fai
       report,
     );
   } catch (reason) {
-    const { found, todo } = explainEngine(engine, reason as NodeJS.ErrnoException);
-    return unreachable(`the plugin does not answer. ${found}: ${todo}`);
+    const { todo, what } = explainEngine(engine, reason as NodeJS.ErrnoException).finding;
+    return unreachable(`the plugin does not answer. ${what}: ${todo}`);
   }
 }
 

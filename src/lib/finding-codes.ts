@@ -33,6 +33,21 @@ export const coreCodes = {
   'task-failed': { means: 'a task of the plugin keeps failing', noCommand: 'fix the cause that it names' },
   'events-interrupted': { means: 'Docker sends no events', noCommand: 'find out why Docker hangs' },
 
+  // Only `doctor` finds these.
+  'plugin-unusable': {
+    means: 'the plugin is missing, or does not start',
+    noCommand: 'fix the cause that it names',
+  },
+  'engine-unsuitable': { means: 'Docker is stopped, too old or rootless', noCommand: 'start or replace it' },
+  'kernel-unsuitable': {
+    means: 'FUSE, loop devices or cgroups are missing',
+    noCommand: 'configure the kernel',
+  },
+  'port-taken': { means: 'another program has a port of the plugin', noCommand: 'choose which one moves' },
+  'port-blocked': { means: 'a port of another host does not answer', noCommand: 'open the firewalls' },
+  'clocks-differ': { means: 'the clocks of hosts differ', noCommand: 'set up NTP' },
+  'disk-slow': { means: 'the disk is too slow for etcd', noCommand: 'use a faster one' },
+
   'container-waiting': {
     means: 'a container waits for its volume',
     command: 'docker update --restart no NAME',

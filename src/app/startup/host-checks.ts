@@ -6,7 +6,7 @@
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import type { Check } from '../../dataplane/host-checks/check.js';
+import { type FailedCheck, hasFinding } from '../../dataplane/host-checks/check.js';
 import {
   checkCgroups,
   checkFuse,
@@ -36,16 +36,16 @@ export class HostChecks {
       checkKernel(),
       await checkFuse(),
       await checkLoopDevices(),
-    ];
+    ].filter(hasFinding);
     const failed = checks.filter(({ state }) => state === 'fail');
     if (failed.length > 0)
       throw new AppError('unavailable', `this host cannot run volumes: ${failed.map(describe).join('; ')}`);
     this.#hasPassed = true;
     for (const check of checks.filter(({ state }) => state === 'warn'))
-      ctx.log.warn({ check: check.name, means: check.means }, describe(check));
+      ctx.log.warn({ check: check.name, means: check.finding.meanwhile }, describe(check));
   }
 }
 
-function describe({ found, todo }: Check): string {
-  return `${found}: ${todo}`;
+function describe({ finding: { todo, what } }: FailedCheck): string {
+  return `${what}: ${todo}`;
 }

@@ -33,6 +33,7 @@ export async function checkStateDirectory(dataDirectory: string): Promise<Check>
   } catch (reason) {
     const found = `cannot read ${directory}: ${(reason as Error).message}`;
     return fail(
+      'host-disk-failed',
       'state',
       found,
       'the plugin cannot store volumes and records',
@@ -63,6 +64,7 @@ export function judgeSpace({ directory = STATE, exists, freeBytes, isMemory }: S
       : `install the plugin with a directory on ${disk}: DATA_DIR=/mnt/DISK/openebs`;
   if (isMemory)
     return fail(
+      'pool-unusable',
       'state',
       found,
       'this directory is in memory: a reboot deletes all volumes',
@@ -71,11 +73,11 @@ export function judgeSpace({ directory = STATE, exists, freeBytes, isMemory }: S
   const todo = `free some space there, or ${moveTo('a larger disk')}`;
   if (freeBytes < MIN_FREE_BYTES) {
     const means = 'etcd stops when less than 64 MiB are free, and writes to volumes fail';
-    return fail('state', found, means, todo);
+    return fail('system-disk-full', 'state', found, means, todo);
   }
   if (freeBytes >= LOW_FREE_BYTES) return ok('state', found);
   const means = 'volumes take disk space when containers write to them, so writes can fail soon';
-  return warn('state', found, means, todo);
+  return warn('system-disk-full', 'state', found, means, todo);
 }
 
 const WRITES = 128;
@@ -91,7 +93,7 @@ export async function checkDisk(dataDirectory: string): Promise<Check> {
   } catch (reason) {
     if ((reason as NodeJS.ErrnoException).code === 'EACCES') return skip('disk', `write to ${base}`);
     const found = `cannot write to ${base}: ${(reason as Error).message}`;
-    return fail('disk', found, 'no volume can be created', 'check this disk');
+    return fail('host-disk-failed', 'disk', found, 'no volume can be created', 'check this disk');
   }
 }
 
@@ -129,5 +131,5 @@ export function judgeLatency(takenMs: readonly number[], base: string): Check {
   const means =
     'creating and mounting volumes can be slow: etcd needs 99 % of these writes to finish within 10 ms';
   const todo = `stop other load on this disk and try again, or stop Docker, move the content of ${STATE} to a faster disk, mount that disk there, and start Docker`;
-  return warn('disk', found, means, todo);
+  return warn('disk-slow', 'disk', found, means, todo);
 }

@@ -4,7 +4,7 @@ import { type CommandContext, exitCodes, type Run } from '../command.js';
 import { findPlugin, listPlugins, settingsOf } from '../engine-client.js';
 import { count, facts, lines } from '../output/table.js';
 import { needsGroup } from '../sudo.js';
-import type { Check } from '../../dataplane/host-checks/check.js';
+import { type Check, hasFinding } from '../../dataplane/host-checks/check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
 import { checkEngine } from './engine.js';
 import {
@@ -30,11 +30,16 @@ export const runDoctor: Run<unknown, JsonOf<typeof diagnosisJson>> = async (_cal
   const checks = await runChecks(context);
   const healthy = !checks.some(({ state }) => state === 'fail');
   return {
-    document: { healthy, checks },
+    document: { healthy, checks: checks.map(withAdvice) },
     text: textOf(checks),
     exitCode: healthy ? exitCodes.ok : exitCodes.failed,
   };
 };
+
+/** Scripts and templates can read these two without a test for `finding`. */
+function withAdvice(check: Check): Check & { readonly means: string; readonly todo: string } {
+  return { ...check, means: check.finding?.meanwhile ?? '', todo: check.finding?.todo ?? '' };
+}
 
 async function runChecks(context: CommandContext): Promise<readonly Check[]> {
   const { admin, engine } = context;
@@ -81,9 +86,9 @@ export async function checkHost(
 /** Formats each warning and each failure, with its consequence and its remedy. */
 export function describeProblems(checks: readonly Check[]): string[] {
   return checks
-    .filter(({ state }) => state === 'warn' || state === 'fail')
-    .map(({ name, state, found, means, todo }) =>
-      lines([`${state.toUpperCase()} ${name}: ${found}`, `    means: ${means}`, `    to do: ${todo}`]),
+    .filter(hasFinding)
+    .map(({ name, state, found, finding: { meanwhile, todo } }) =>
+      lines([`${state.toUpperCase()} ${name}: ${found}`, `    means: ${meanwhile}`, `    to do: ${todo}`]),
     );
 }
 
@@ -92,7 +97,7 @@ export function textOf(checks: readonly Check[]): string {
   const rows = checks.map(
     ({ name, state, found }) => [`${state.toUpperCase().padEnd(4)}   ${name}`, found] as const,
   );
-  const problems = checks.filter(({ state }) => state === 'warn' || state === 'fail');
+  const problems = checks.filter(hasFinding);
   const skipped = checks.filter(({ state }) => state === 'skip').length;
   const failed = problems.filter(({ state }) => state === 'fail').length;
   const warnings = problems.length > 0 ? ` (${count(problems.length, 'warning')})` : '';

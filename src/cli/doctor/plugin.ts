@@ -12,8 +12,9 @@ import { nameOfTask } from '../../admin/status/finding.js';
 import { ownMemberFailure } from '../../admin/status/member-failure.js';
 import { pluginFindings } from '../status/plugin-findings.js';
 import { HOW_TO_INSTALL, STUCK_PLUGIN_HINT } from '../unreachable.js';
-import { LOG_COMMAND } from '../../lib/finding.js';
-import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
+import { about, type Finding, LOG_COMMAND, wrong } from '../../lib/finding.js';
+import { advice, command } from '../../lib/remedy.js';
+import { type Check, checkOf, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 
 /**
  * Checks that the plugin is installed and enabled.
@@ -26,23 +27,36 @@ export function checkPlugin(
 ): Check {
   if (plugin === undefined) {
     const todo = 'first fix the problem that the check "engine" reports';
-    return warn('plugin', 'unknown', 'Docker does not answer, so the plugin cannot be checked', todo);
+    return warn(
+      'engine-unsuitable',
+      'plugin',
+      'unknown',
+      'Docker does not answer, so the plugin cannot be checked',
+      todo,
+    );
   }
   if (plugin === null)
-    return warn('plugin', 'not installed', 'this host cannot use openebs volumes yet', HOW_TO_INSTALL);
+    return warn(
+      'plugin-unusable',
+      'plugin',
+      'not installed',
+      'this host cannot use openebs volumes yet',
+      HOW_TO_INSTALL,
+    );
   const { Name: name, Enabled: enabled } = plugin;
   if (enabled) return ok('plugin', `${name}, enabled`);
   const means = 'volumes cannot be created or mounted; running containers keep writing to their volumes';
-  if (rejected !== null) return fail('plugin', `${name}, does not start`, means, rejected);
-  const todo = `docker plugin enable ${name.replace(/:latest$/, '')} (${STUCK_PLUGIN_HINT})`;
-  return warn('plugin', `${name}, disabled`, means, todo);
+  if (rejected !== null) return fail('plugin-unusable', 'plugin', `${name}, does not start`, means, rejected);
+  const todo = advice`${command`docker plugin enable ${name.replace(/:latest$/, '')}`} (${STUCK_PLUGIN_HINT})`;
+  return checkOf('warn', 'plugin', wrong('plugin-stopped', 'plugin', `${name}, disabled`, todo, means));
 }
 
 /** Checks the names of all installations. It returns a result only for each problem. */
 export function checkPluginNames(plugins: readonly InstalledPlugin[]): Check[] {
-  return pluginFindings(plugins).map(({ object, what, meanwhile, todo }) =>
-    fail('plugin', `${object} ${what}`, meanwhile, todo),
-  );
+  return pluginFindings(plugins).map((finding) => ({
+    ...checkOf('fail', 'plugin', finding),
+    found: `${finding.object} ${finding.what}`,
+  }));
 }
 
 const seeStatus = 'run "docker openebs status": it shows the causes and what to do';
@@ -57,7 +71,7 @@ export async function checkAdminSocket(
   } catch (reason) {
     if (reason instanceof NoPermission) return skip('admin socket', 'ask the plugin on this host');
     const todo = `find the reason in the plugin's log: ${LOG_COMMAND}`;
-    return fail('admin socket', 'no answer', (reason as Error).message, todo);
+    return fail('plugin-unusable', 'admin socket', 'no answer', (reason as Error).message, todo);
   }
 }
 
@@ -69,7 +83,7 @@ export function judgeHealth(
   const tasks = Object.keys(problems);
   if (tasks.length === 0) return ok('admin socket', `the plugin answers, version ${version}`);
   const means = `some of its tasks fail: ${few(tasks.map((task) => nameOfTask(task, taskNamesOf(services))))}`;
-  return warn('admin socket', 'the plugin answers, but has problems', means, seeStatus);
+  return warn('task-failed', 'admin socket', 'the plugin answers, but has problems', means, seeStatus);
 }
 
 /** Checks the etcd member of this host. It returns a result only if the member cannot run. */
@@ -77,15 +91,14 @@ export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Chec
   const cluster = await admin.get('/v1/cluster').catch(() => null);
   const failure = cluster && ownMemberFailure(cluster);
   if (!failure) return [];
-  const check = cluster.etcd.usable ? warn : fail;
-  return [check('etcd member', failure.what, failure.meanwhile, failure.todo)];
+  return [checkOf(cluster.etcd.usable ? 'warn' : 'fail', 'etcd member', failure)];
 }
 
 /** Checks the pools of this host. It returns a result only for each problem. */
 export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answer = await admin.get('/v1/pools/problems').catch(() => null);
-  const means = 'volumes are unavailable, or a reboot can lose their data';
-  return (answer?.findings ?? []).map(({ todo, what }) => fail('pools', what, means, todo));
+  const meanwhile = 'volumes are unavailable, or a reboot can lose their data';
+  return (answer?.findings ?? []).map((finding) => checkOf('fail', 'pools', { ...finding, meanwhile }));
 }
 
 /**
@@ -98,7 +111,7 @@ export async function checkVolumes(admin: Pick<AdminClient, 'get'>): Promise<Che
   const failed = answer.volumes.filter(({ status }) => (status.error ?? '') !== '').map(({ name }) => name);
   if (failed.length === 0) return [ok('volumes', 'this host reports no problem with a volume')];
   const means = 'containers on this host may be unable to use these volumes';
-  return [warn('volumes', `problems with ${few(failed)}`, means, seeStatus)];
+  return [warn('volume-failed', 'volumes', `problems with ${few(failed)}`, means, seeStatus)];
 }
 
 /**
@@ -141,11 +154,14 @@ function isOnlyLink(ports: NeighbourReport['ports']): boolean {
 }
 
 function judgeHost({ hostname, address, alive, ports }: NeighbourReport, diskProblem?: string): Check[] {
+  const report = (state: 'warn' | 'fail', finding: Finding) => [
+    checkOf(state, HOSTS, about({ host: hostname }, finding)),
+  ];
+  const object = `host ${hostname}`;
   if (diskProblem !== undefined) {
     const means = 'that host cannot store anything, so its member of etcd may have stopped';
-    return [
-      fail(HOSTS, `${hostname}: ${diskProblem}`, means, 'run "dmesg" on that host, and repair its disk'),
-    ];
+    const repair = 'run "dmesg" on that host, and repair its disk';
+    return report('fail', wrong('host-disk-failed', object, `${hostname}: ${diskProblem}`, repair, means));
   }
   const silent = ports.filter(({ problem }) => problem !== null);
   if (silent.length === 0) return [];
@@ -158,12 +174,13 @@ function judgeHost({ hostname, address, alive, ports }: NeighbourReport, diskPro
     'and of the network between them';
   if (!alive && silent.length === ports.length) {
     const means = 'that host is unavailable, or this host cannot reach it';
-    return [warn(HOSTS, found, means, `start that host again; if it is running, ${todo}`)];
+    const start = `start that host again; if it is running, ${todo}`;
+    return report('warn', wrong('host-unavailable', object, found, start, means));
   }
   const means = isOnlyLink(ports)
     ? 'this host cannot send requests to that host'
     : 'the etcd members lose their connection, or hosts cannot join through that host';
-  return [fail(HOSTS, found, means, todo)];
+  return report('fail', wrong('port-blocked', object, found, todo, means));
 }
 
 /** etcd logs a warning if clocks differ by more than this. */
@@ -184,7 +201,7 @@ function judgeClocks(neighbours: readonly NeighbourReport[]): Check[] {
   const means = 'events, tokens and backups get wrong times, and etcd logs warnings; volumes keep working';
   const todo =
     'synchronize the clocks of all hosts, including this one, with NTP (chrony or systemd-timesyncd)';
-  return [warn('clocks', few(found), means, todo)];
+  return [warn('clocks-differ', 'clocks', few(found), means, todo)];
 }
 
 function seconds(ms: number): string {

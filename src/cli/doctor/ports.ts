@@ -33,7 +33,7 @@ export async function checkPorts(
   if (ours !== null) return judgePorts(wanted, listenersOf(ours), isRoot);
   const means = 'another program may use the ports that the plugin needs for etcd and volumes';
   const found = 'not checked, because Docker does not answer';
-  return [warn('ports', found, means, 'start Docker, and run this command again')];
+  return [warn('engine-unsuitable', 'ports', found, means, 'start Docker, and run this command again')];
 }
 
 /** The ports that the plugin needs. */
@@ -90,10 +90,11 @@ function judgeEtcdPorts(port: number, listeners: readonly Listener[]): Check {
     return ok(name, here.length === 0 ? `${both} are free` : `${both} are used by the plugin's etcd`);
   const found = `${both}; in use: ${few(foreign.map(describe))}`;
   const isKnown = foreign.some(({ pid }) => pid !== 0);
-  if (!isKnown) return warn(name, found, 'it is unknown which program uses them', 'find it with: ss -ltnp');
+  if (!isKnown)
+    return warn('port-taken', name, found, 'it is unknown which program uses them', 'find it with: ss -ltnp');
   const todo =
     'stop that program, or (only without a cluster) choose another port with the setting ETCD_PORT, at the installation or with: docker openebs set ETCD_PORT=PORT';
-  return fail(name, found, "the plugin's etcd cannot listen there", todo);
+  return fail('port-taken', name, found, "the plugin's etcd cannot listen there", todo);
 }
 
 function judgeTargetPorts(first: number, last: number, listeners: readonly Listener[]): Check {
@@ -107,12 +108,18 @@ function judgeTargetPorts(first: number, last: number, listeners: readonly Liste
   const todo =
     'choose other ports below 32768 with the setting TARGET_PORTS, at the installation or with: docker openebs set TARGET_PORTS=FIRST-LAST';
   if (free === 0)
-    return fail(name, found, 'each volume needs one port: this host cannot store more volumes', todo);
+    return fail(
+      'port-taken',
+      name,
+      found,
+      'each volume needs one port: this host cannot store more volumes',
+      todo,
+    );
   if (foreign.length === 0) return ok(name, found);
   const means =
     'a volume whose port is taken gets a new port, but not while it is in use: until then it is unavailable';
   const users = `used by other programs: ${few(foreign.map(describe))}`;
-  return warn(name, `${found}; ${users}`, means, `stop these programs, or ${todo}`);
+  return warn('port-taken', name, `${found}; ${users}`, means, `stop these programs, or ${todo}`);
 }
 
 function describe({ port, pid, command }: Listener): string {

@@ -25,6 +25,7 @@ export async function checkUserRemap(
     return [ok(NAME, `${found}; the options uid and gid of volumes mean the users of containers`)];
   return [
     warn(
+      'engine-unsuitable',
       NAME,
       `${found}, but /etc/subuid or /etc/subgid has no range of ${String(REMAPPED_IDS)} IDs that starts there`,
       'root in containers can write to new volumes, but the options uid and gid can give a volume to the wrong user',

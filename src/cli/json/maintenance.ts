@@ -3,7 +3,7 @@ import type { EventMessage } from '../../admin/messages.js';
 import type { NotificationView } from '../../cluster/notifications/notifications.js';
 import type { Check } from '../../dataplane/host-checks/check.js';
 import type { LogLine } from '../../docker/container-logs.js';
-import { operationJson } from './common.js';
+import { findingJson, operationJson } from './common.js';
 import {
   boolean,
   enumOf,
@@ -28,12 +28,13 @@ export const settingsJson = map(string);
 
 export const explanationJson = object({ text: message });
 
-const check = object<Check>({
+const check = object<Check & { means: string; todo: string }>({
   name: string,
   state: enumOf('ok', 'skip', 'warn', 'fail'),
   found: message,
   means: message,
   todo: message,
+  finding: maybe(findingJson),
 });
 
 export const diagnosisJson = withRows(object({ healthy: boolean, checks: list(check) }), 'checks');

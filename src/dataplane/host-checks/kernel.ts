@@ -19,14 +19,27 @@ export function checkCgroups(root = '/'): Check {
   const found = `/sys/fs/cgroup lacks ${missing.join(', ')}`;
   const todo = 'mount cgroup2 at /sys/fs/cgroup, or install the package cgroupfs-mount';
   // Without the others, Docker only ignores limits.
-  if (has('devices')) return warn('cgroups', found, 'Docker cannot apply all limits to containers', todo);
-  return fail('cgroups', found, 'Docker cannot run the containers that serve volumes', todo);
+  if (has('devices'))
+    return warn('kernel-unsuitable', 'cgroups', found, 'Docker cannot apply all limits to containers', todo);
+  return fail(
+    'kernel-unsuitable',
+    'cgroups',
+    found,
+    'Docker cannot run the containers that serve volumes',
+    todo,
+  );
 }
 
 /** Checks that the kernel is at least 5.10, the oldest version that the plugin is tested with. */
 export function checkKernel(version = release()): Check {
   if (!isOlder(version, '5.10')) return ok('kernel', version);
-  return warn('kernel', version, 'volumes are not tested with kernels older than 5.10', 'upgrade the kernel');
+  return warn(
+    'kernel-unsuitable',
+    'kernel',
+    version,
+    'volumes are not tested with kernels older than 5.10',
+    'upgrade the kernel',
+  );
 }
 
 /** Checks that /dev/fuse can be opened. */
@@ -58,7 +71,7 @@ export function judgeDevice(name: string, device: string, module: string, code: 
   const todo =
     `load the kernel module: modprobe ${module}, and add it to /etc/modules-load.d for the next boot. ` +
     'If this host is itself a container, as with LXC, use a virtual machine instead';
-  return fail(name, found, means, todo);
+  return fail('kernel-unsuitable', name, found, means, todo);
 }
 
 /** Checks that the host has a free loop device, or can create one. */
@@ -95,5 +108,5 @@ export function judgeLoop({ nodes, free, used, grows }: LoopFacts): Check {
   if (free > 0) return ok('loop devices', found);
   const means = 'each mounted volume needs one, and the kernel does not add new ones to /dev';
   const todo = `create another one with mknod /dev/loop${String(nodes)} b 7 ${String(nodes)}, or mount a devtmpfs at /dev`;
-  return warn('loop devices', found, means, todo);
+  return warn('kernel-unsuitable', 'loop devices', found, means, todo);
 }

@@ -3,7 +3,7 @@ import type { HealthMessage } from '../../../src/admin/messages.js';
 import { adminClientOf } from '../../../src/admin/client.js';
 import { Failure } from '../../../src/cli/command.js';
 import type { NeighbourReport } from '../../../src/cluster/neighbours.js';
-import { type Check, skip } from '../../../src/dataplane/host-checks/check.js';
+import { type Check, fail, ok, skip, warn } from '../../../src/dataplane/host-checks/check.js';
 import { judgeLatency, judgeSpace } from '../../../src/cli/doctor/disk.js';
 import { textOf } from '../../../src/cli/doctor/doctor.js';
 import { judgeEngine, checkEngine } from '../../../src/cli/doctor/engine.js';
@@ -91,7 +91,7 @@ describe('the checks of the kernel', () => {
     expect(judgeLoop({ nodes: 8, free: 1, used: 7, grows: false }).state).toBe('ok');
     expect(judgeLoop({ nodes: 8, free: 0, used: 8, grows: false })).toMatchObject({
       state: 'warn',
-      todo: expect.stringContaining('mknod /dev/loop8 b 7 8') as unknown,
+      finding: { todo: expect.stringContaining('mknod /dev/loop8 b 7 8') as unknown },
     });
   });
 });
@@ -198,7 +198,11 @@ describe('the check of the plugin', () => {
     expect(checkPlugin(plugin(true)).state).toBe('ok');
     expect(checkPlugin(plugin(false))).toMatchObject({
       state: 'warn',
-      todo: expect.stringMatching(/^docker plugin enable openebs .*already in use/) as unknown,
+      finding: {
+        code: 'plugin-stopped',
+        remedies: [{ command: ['docker', 'plugin', 'enable', 'openebs'] }],
+        todo: expect.stringMatching(/^docker plugin enable openebs .*already in use/) as unknown,
+      },
     });
     expect(checkPlugin(null)).toMatchObject({ state: 'warn', found: 'not installed' });
     expect(checkPlugin(undefined).state).toBe('warn');
@@ -208,10 +212,13 @@ describe('the check of the plugin', () => {
     expect(judgeHealth(health).state).toBe('ok');
     expect(judgeHealth({ ...health, problems: { etcd: 'x' } })).toMatchObject({
       state: 'warn',
-      means: expect.stringContaining('etcd') as unknown,
+      finding: { code: 'task-failed', meanwhile: expect.stringContaining('etcd') as unknown },
     });
     const failing = { get: () => Promise.reject(new Failure(3, 'it is disabled')) };
-    expect(await checkAdminSocket(failing)).toMatchObject({ state: 'fail', means: 'it is disabled' });
+    expect(await checkAdminSocket(failing)).toMatchObject({
+      state: 'fail',
+      finding: { meanwhile: 'it is disabled' },
+    });
   });
 });
 
@@ -245,21 +252,9 @@ describe('the checks of the disk', () => {
 });
 
 it('the report explains each problem and ends with a verdict', () => {
-  const fine: Check = { name: 'user', state: 'ok', found: 'root', means: '', todo: '' };
-  const slow: Check = {
-    name: 'disk',
-    state: 'warn',
-    found: 'slow',
-    means: 'creates are slow',
-    todo: 'another disk',
-  };
-  const bad: Check = {
-    name: 'FUSE',
-    state: 'fail',
-    found: 'missing',
-    means: 'no volumes',
-    todo: 'modprobe fuse',
-  };
+  const fine = ok('user', 'root');
+  const slow = warn('disk-slow', 'disk', 'slow', 'creates are slow', 'another disk');
+  const bad = fail('kernel-unsuitable', 'FUSE', 'missing', 'no volumes', 'modprobe fuse');
   expect(textOf([fine])).toBe('OK     user   root\n\nThis host can run volumes.\n');
   expect(textOf([fine, slow])).toContain('This host can run volumes (1 warning).\n');
   const text = textOf([fine, slow, bad]);
@@ -297,11 +292,9 @@ describe('the checks of the other hosts', () => {
       {
         name: 'other hosts',
         state: 'ok',
-        means: '',
-        todo: '',
         found: '2 hosts answer on the ports for etcd and for joining',
       },
-      { name: 'clocks', state: 'ok', found: '2 other hosts within 0.0 s of this one', means: '', todo: '' },
+      { name: 'clocks', state: 'ok', found: '2 other hosts within 0.0 s of this one' },
     ]);
   });
 
@@ -311,7 +304,7 @@ describe('the checks of the other hosts', () => {
       name: 'other hosts',
       state: 'fail',
       found: `c, 10.0.0.2: port 23791 (members of etcd): ${silent}`,
-      todo: expect.stringContaining('allow TCP 23791 from this host to 10.0.0.2') as unknown,
+      finding: { todo: expect.stringContaining('allow TCP 23791 from this host to 10.0.0.2') as unknown },
     });
   });
 
@@ -320,7 +313,7 @@ describe('the checks of the other hosts', () => {
     const nodes = [{ id: good.node, diskProblem: 'the disk of /var/lib/openebs does not answer' }];
     const [check] = await checkOtherHosts({ get: () => Promise.resolve({ neighbours, nodes } as never) });
     expect(check).toMatchObject({ state: 'fail', found: 'b: the disk of /var/lib/openebs does not answer' });
-    expect(check?.todo).not.toContain('TCP');
+    expect(check?.finding?.todo).not.toContain('TCP');
   });
 
   it('only warn about a host that is unavailable, but fail for a live host that cannot be reached', () => {
@@ -337,7 +330,7 @@ describe('the checks of the other hosts', () => {
   ])('warn about a clock that differs by %s ms', (aheadMs, found) => {
     const [, check] = judgeNeighbours([{ ...good, clock: { aheadMs, withinMs: 4 } }]);
     expect(check).toMatchObject({ name: 'clocks', state: 'warn', found });
-    expect(check?.todo).toContain('NTP');
+    expect(check?.finding?.todo).toContain('NTP');
   });
 
   it('ignore a clock difference that the duration of the request can explain', () => {
@@ -360,7 +353,10 @@ it('the check of the etcd member names the cause, and fails if etcd has stopped 
   expect(await check(true, null)).toEqual([]);
   expect(await check(true, damaged)).toMatchObject([{ state: 'warn', found: damaged.cause }]);
   expect(await check(false, damaged)).toMatchObject([
-    { state: 'fail', todo: expect.stringContaining('cluster state-backup restore FILE') as unknown },
+    {
+      state: 'fail',
+      finding: { todo: expect.stringContaining('cluster state-backup restore FILE') as unknown },
+    },
   ]);
 });
 
