@@ -14,6 +14,8 @@ export interface Wait<Seen> {
    * harmless ways.
    */
   reason?(seen: Seen): string | null;
+  /** Returns a text that changes while the work advances. The time limit then counts from its last change. */
+  progress?(seen: Seen | null): string;
   /**
    * True if the caller undoes the change after a timeout. Otherwise the plugin continues, and the error says
    * so.
@@ -37,11 +39,13 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
   const begin = performance.now();
   const report = printEachOnce(context);
   let answerMs = 0;
+  let endMs = begin + wait.timeoutMs;
+  let progress: string | undefined;
   for (;;) {
     const askedAt = performance.now();
     // The last poll too must have time for a slow answer. Otherwise the error would say that the plugin does
     // not answer.
-    const limitMs = Math.max(POLL_MS, 2 * answerMs, begin + wait.timeoutMs - askedAt);
+    const limitMs = Math.max(POLL_MS, 2 * answerMs, endMs - askedAt);
     const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, limitMs)).catch(asFailure);
     answerMs = performance.now() - askedAt;
     const [missing, reason] =
@@ -53,7 +57,9 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
     const passedMs = performance.now() - begin;
     report(missing);
     if (passedMs > HINT_AFTER_MS) report(HINT);
-    if (passedMs + POLL_MS > wait.timeoutMs) throw timedOut(wait, seen, status);
+    const now = wait.progress?.(seen instanceof Failure ? null : seen);
+    if (now !== progress) [progress, endMs] = [now, performance.now() + wait.timeoutMs];
+    if (performance.now() + POLL_MS > endMs) throw timedOut(wait, seen, status);
     await delay(POLL_MS);
   }
 }
@@ -79,13 +85,11 @@ function asFailure(reason: unknown): Failure {
   throw reason;
 }
 
-function timedOut<Seen>(
-  { timeoutMs, isUndone = false }: Wait<Seen>,
-  seen: Seen | Failure,
-  status: string,
-): Failure {
+function timedOut<Seen>(wait: Wait<Seen>, seen: Seen | Failure, status: string): Failure {
+  const { timeoutMs, isUndone = false } = wait;
+  const limit = 'progress' in wait ? 'no progress for' : 'not finished within';
   const progress = '. The plugin continues in the background: "docker openebs status" shows the progress';
-  const text = `not finished within ${formatDuration(timeoutMs)}${isUndone ? '' : progress}`;
+  const text = `${limit} ${formatDuration(timeoutMs)}${isUndone ? '' : progress}`;
   if (seen instanceof Failure && seen.exitCode === exitCodes.unreachable)
     return new Failure(seen.exitCode, `${text}. ${seen.message}`, { cause: seen });
   return new Failure(exitCodes.failed, `${text}. Last status: ${status}`);

@@ -7,6 +7,7 @@ import { followContexts, writeContexts } from '../contexts.js';
 import { STUCK_PLUGIN_HINT } from '../unreachable.js';
 import { LOG_COMMAND } from '../../lib/finding.js';
 import { waitFor } from '../wait.js';
+import { watchActivity } from './activity.js';
 import { type Archive, readArchive, whileServed } from './archive.js';
 import type { ManagedPlugin, Plugins } from './plugins.js';
 import { type PluginState, untilUsable } from './usable.js';
@@ -15,6 +16,7 @@ import { splitLines } from '../../lib/text.js';
 /** Where a copy of the installed plugin is kept, to restore it if an upgrade fails. */
 export const PLUGIN_COPY = '/var/lib/openebs/plugin';
 
+/** Without any progress. A start on a small or busy machine can take many minutes. */
 const START_MS = 60_000;
 
 interface Installer {
@@ -147,6 +149,7 @@ async function start(context: CommandContext, plugins: Plugins, settings: readon
     timeoutMs: START_MS,
     poll: (pollMs) => context.admin.get('/v1/health', {}, pollMs),
     missing: () => null,
+    progress: watchActivity((await plugins.find())?.Id ?? 'no plugin'),
     isUndone: true,
   });
 }

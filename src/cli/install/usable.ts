@@ -6,7 +6,7 @@ import { type CommandContext, exitCodes, Failure } from '../command.js';
 import { PluginStarting } from '../unreachable.js';
 import { waitFor } from '../wait.js';
 
-/** This is long enough for the plugin to import its image on a slow disk. */
+/** Without any progress. */
 const USABLE_MS = 180_000;
 /** Shorter, because a script may call `status` to learn that the start hangs. */
 const STARTED_MS = 60_000;
@@ -71,8 +71,20 @@ export function untilUsable(context: CommandContext): Promise<PluginState> {
       if (isEtcdAboutToRestart(state)) return 'waiting for etcd to restart with the new image';
       return cluster.etcd.usable ? null : 'waiting for etcd to start';
     },
+    progress: followFirstImport(),
     reason: ({ cluster, health }) => Object.values(health.problems)[0] ?? cluster.etcd.problem,
   });
+}
+
+/** The plugin itself limits an import or a pull of its image. A further attempt is no progress. */
+function followFirstImport(): (state: PluginState | null) => string {
+  let polls = 0;
+  let hasEnded = false;
+  return (state) => {
+    if (state?.health.image?.state !== 'importing') hasEnded ||= state !== null && polls > 0;
+    else if (!hasEnded) polls += 1;
+    return String(polls);
+  };
 }
 
 async function readEtcdImage({ engine }: CommandContext): Promise<string | null> {
