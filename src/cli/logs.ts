@@ -12,6 +12,7 @@ import { plain, quote, splitPair } from '../lib/text.js';
 import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
 import { jsonLine } from './output/table.js';
+import { parseTemplate } from './output/template.js';
 import { logLineJson } from './json/maintenance.js';
 import type { JsonOf } from './json/shape.js';
 import { select } from './json/select.js';
@@ -26,9 +27,12 @@ interface LogsOptions {
   readonly host: readonly string[];
 }
 
+type LineOptions = Pick<Call<LogsOptions>['options'], 'format' | 'timestamps'>;
+
 const HOST = 'openebs.host';
 
 export const showLogs: Run<LogsOptions, readonly JsonOf<typeof logLineJson>[]> = async (call, context) => {
+  const formatLine = lineFormatterFor(call.options);
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();
   const info = asObject(parseJson(await text(await ask('/info', signal))));
@@ -51,8 +55,7 @@ export const showLogs: Run<LogsOptions, readonly JsonOf<typeof logLineJson>[]> =
   // While the plugin restarts, no connection keeps this process alive.
   const alive = setInterval(() => undefined, 60_000);
   try {
-    for await (const line of readLogs(ask, query, signal))
-      await context.print(formatLine(call.options, line));
+    for await (const line of readLogs(ask, query, signal)) await context.print(formatLine(line));
   } finally {
     clearInterval(alive);
   }
@@ -123,14 +126,21 @@ function parseSince(given: string): string {
 
 const COLOURS = /\x1b\[[\d;:]*m/g;
 
+/** @throws Failure `usage` for a table: its columns would have to wait for the last line */
+export function lineFormatterFor(options: LineOptions): (line: LogLine) => string {
+  const { format = '' } = options;
+  if (!format.includes('{{')) return (line) => formatLine(options, line);
+  if (/^table\s/.test(format))
+    throw new Failure(exitCodes.usage, 'logs prints no table: leave the word "table" out of --format');
+  const template = parseTemplate(format, logLineJson);
+  return (line) => template([{ ...line, text: line.text.replaceAll(COLOURS, '') }]);
+}
+
 /**
  * Formats a line with its line break. It drops colours and escapes all other control characters except tabs:
  * with a carriage return or an escape sequence, a container could overwrite its name and pose as another one.
  */
-export function formatLine(
-  { format, timestamps }: Pick<Call<LogsOptions>['options'], 'format' | 'timestamps'>,
-  line: LogLine,
-): string {
+export function formatLine({ format, timestamps }: LineOptions, line: LogLine): string {
   if (format === 'json') return jsonLine(select(logLineJson, line));
   const shown = `${timestamps ? `${line.time} ` : ''}${line.container} | ${line.text.replaceAll(COLOURS, '')}`;
   return `${shown.split('\t').map(plain).join('\t')}\n`;

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { formatLine, queryOf } from '../../../src/cli/logs.js';
+import { formatLine, lineFormatterFor, queryOf } from '../../../src/cli/logs.js';
 
 it('--project skips a container that only has the labels of its image', async () => {
   const Labels = { 'com.docker.compose.project': 'shop' };
@@ -38,4 +38,10 @@ it('keeps the exact text in JSON, without a control character', () => {
   const printed = formatLine({ format: 'json', timestamps: false }, line);
   expect(printed).toMatch(/^[ -~]+\n$/);
   expect(JSON.parse(printed)).toEqual(line);
+});
+
+it('fills a template in for each line, without a control character of the container', () => {
+  const format = lineFormatterFor({ format: '{{.Container}}: {{.Text}}', timestamps: false });
+  expect(format(lineWith('\x1b[1mup\rdb@h2'))).toBe('web@h1: up\\u{d}db@h2\n');
+  expect(() => lineFormatterFor({ format: 'table {{.Text}}', timestamps: false })).toThrow('no table');
 });
