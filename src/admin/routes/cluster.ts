@@ -62,7 +62,7 @@ export function clusterRoutes(requests: ClusterRequests | null) {
     get('/v1/cluster/ca', { isReadOnly: true, handle: () => cluster().authority() }),
     // Starts a rotation, and does not wait for its end.
     post('/v1/cluster/ca', {
-      input: z.strictObject({ confirm }),
+      input: z.strictObject({ confirm, isPreview }),
       handle: (input) => cluster().rotateAuthority(input),
     }),
     get('/v1/cluster/state-backups', { isReadOnly: true, handle: listStateBackups }),

@@ -33,16 +33,23 @@ export const showAuthority: Run<AuthorityOptions, JsonOf<typeof rotatedAuthority
 ) => {
   if (call.options.dryRun && !call.options.rotate)
     throw new Failure(exitCodes.usage, '--dry-run needs --rotate');
-  if (call.options.dryRun) return outputOfPlan([ROTATION]);
+  if (call.options.dryRun) {
+    await context.admin.post('/v1/cluster/ca', { confirm: await confirmed(call, context), isPreview: true });
+    return outputOfPlan([ROTATION]);
+  }
   const authority = call.options.rotate
     ? await rotate(call, context)
     : await context.admin.get('/v1/cluster/ca');
   return { document: authority, text: textOf(authority) };
 };
 
-async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityView> {
+async function confirmed(call: Call<AuthorityOptions>, context: CommandContext): Promise<string> {
   const { id } = await context.admin.get('/v1/cluster');
-  const confirm = await confirmClusterId(call, context, ROTATION, id);
+  return confirmClusterId(call, context, ROTATION, id);
+}
+
+async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityView> {
+  const confirm = await confirmed(call, context);
   const started = await context.admin.post('/v1/cluster/ca', { confirm });
   const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {

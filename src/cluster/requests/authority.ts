@@ -69,6 +69,12 @@ export async function viewAuthority(
   };
 }
 
+export interface RotationOptions {
+  readonly confirm: string;
+  /** Only checks. */
+  readonly isPreview?: boolean | undefined;
+}
+
 /**
  * Starts a rotation.
  * @throws `invalid_argument` unless `confirm` is the ID of the cluster
@@ -76,7 +82,7 @@ export async function viewAuthority(
 export async function rotateAuthority(
   ctx: Ctx,
   deps: RequestDeps,
-  { confirm }: { readonly confirm: string },
+  { confirm, isPreview = false }: RotationOptions,
 ): Promise<AuthorityView> {
   const cluster = deps.clusterId();
   if (cluster === null)
@@ -89,6 +95,11 @@ export async function rotateAuthority(
       'invalid_argument',
       `this rotates the certificate authority of cluster ${cluster}: to confirm, add --confirm ${cluster}`,
     );
+  if (isPreview) {
+    const seen = await readRotation(ctx, deps.state);
+    if (seen.rotation === null) rejectIfHostsMissing(await participantsOf(ctx, deps.state, seen));
+    return viewAuthority(ctx, deps);
+  }
   const { step } = await beginRotation(ctx, deps.state, deps.node);
   ctx.log.info({ step }, 'rotating the certificate authority of the cluster');
   return viewAuthority(ctx, deps);

@@ -11,7 +11,7 @@ import { readStateBackup, type StateBackupFile } from '../state-backup/state-bac
 import type { TokenOptions } from '../join/tokens.js';
 import { createToken, viewToken, type NewToken, type TokenView } from './tokens.js';
 import { checkAdvertised, isLoopbackUrl, urlOf, writeMembership } from '../members/membership.js';
-import { rotateAuthority, viewAuthority, type AuthorityView } from './authority.js';
+import { rotateAuthority, viewAuthority, type AuthorityView, type RotationOptions } from './authority.js';
 import { decideTeardown, type TeardownOptions, type Teardown } from '../teardown-decision.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 import { type RecoveryOptions, decideRecovery } from './recovery.js';
@@ -33,7 +33,7 @@ export interface ClusterRequests {
   tokens(): Promise<TokenView[]>;
   revokeToken(id: string): Promise<void>;
   authority(): Promise<AuthorityView>;
-  rotateAuthority(options: { confirm: string }): Promise<AuthorityView>;
+  rotateAuthority(options: RotationOptions): Promise<AuthorityView>;
 }
 
 /**
@@ -59,7 +59,7 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
     tokens: async () => (await own.tokens.list(ctx)).map(viewToken),
     revokeToken: (id: string) => own.tokens.revoke(ctx, id),
     authority: () => viewAuthority(ctx, deps),
-    rotateAuthority: (options: { confirm: string }) => rotateAuthority(ctx, deps, options),
+    rotateAuthority: (options: RotationOptions) => rotateAuthority(ctx, deps, options),
   };
 }
 

@@ -34,6 +34,18 @@ export function replicationRoutes({ ctx, poolName, requests, watch }: Replicatio
       input: additionRequest,
       handle: async (request) => ({ id: await requests.add(ctx, request) }),
     }),
+    post('/v1/replicated-pool/add-checks', {
+      input: additionRequest,
+      handle: (request) => requests.checkAddition(ctx, request),
+    }),
+    post('/v1/replicated-pool/leave-checks', {
+      input: named,
+      handle: ({ name }) => requests.checkDeparture(ctx, name),
+    }),
+    post('/v1/replicated-pool/upgrade-checks', {
+      input: named,
+      handle: ({ name }) => requests.checkUpgrade(ctx, name),
+    }),
     post('/v1/replicated-pool/leave', {
       input: named,
       handle: async ({ name }) => ({ id: await requests.leave(ctx, name) }),

@@ -11,13 +11,13 @@ import { quote } from '../../lib/text.js';
 import type { OperationKind } from '../../operations/operation.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 import { osdOf } from './ceph/state.js';
-import type { ChangeDeps, OfPool } from './changes/change.js';
+import { type ChangeDeps, type OfPool, previewOf } from './changes/change.js';
 import { creationKind, rejectSecondPool } from './changes/creation.js';
-import { additionKind, departureKind } from './changes/membership.js';
+import { additionKind, checkAddition, checkDeparture, departureKind } from './changes/membership.js';
 import { removalKind } from './changes/removal.js';
 import { planRepair, type RepairPlan } from './changes/repair-plan.js';
 import { findRecord, isUsable, repairKind } from './changes/repair.js';
-import { resizeKind, upgradeKind } from './changes/restarts.js';
+import { checkUpgradeHosts, resizeKind, upgradeKind } from './changes/restarts.js';
 import { MIN_COPY_BYTES } from './member/blockers.js';
 import type { Medium } from './member/routes.js';
 import { recordOfFile } from './pool.js';
@@ -112,10 +112,29 @@ export class PoolRequests {
   }
 
   async add(ctx: Ctx, request: z.infer<typeof additionRequest>): Promise<string> {
+    return this.#begin(ctx, this.#kinds.addition, await this.#additionOf(ctx, request));
+  }
+
+  /** This and the next two reject as their operations would in their first step, and change nothing. */
+  async checkAddition(ctx: Ctx, request: z.infer<typeof additionRequest>): Promise<void> {
+    await checkAddition(previewOf(ctx, this.#deps, await this.#additionOf(ctx, request)));
+  }
+
+  async checkDeparture(ctx: Ctx, name: string): Promise<void> {
+    const { fsid } = await this.#require(ctx, name);
+    await checkDeparture(previewOf(ctx, this.#deps, { name, fsid, node: this.#deps.node }));
+  }
+
+  async checkUpgrade(ctx: Ctx, name: string): Promise<void> {
+    const { fsid } = await this.#require(ctx, name);
+    await checkUpgradeHosts(previewOf(ctx, this.#deps, { name, fsid }));
+  }
+
+  async #additionOf(ctx: Ctx, request: z.infer<typeof additionRequest>) {
     const { force, name, node } = request;
     const record = await this.#require(ctx, name);
     const wanted = mediumOf(request) ?? (await this.#usualMedium(ctx, record));
-    return this.#begin(ctx, this.#kinds.addition, { name, fsid: record.fsid, node, medium: wanted, force });
+    return { name, fsid: record.fsid, node, medium: wanted, force };
   }
 
   /** Moves the copy of this host to the others. */

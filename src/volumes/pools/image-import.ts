@@ -43,6 +43,8 @@ export const imageImportShape = z.strictObject({
     .string()
     .regex(/^[^\p{Cc}/@-][^\p{Cc}/@]{0,254}$/u, 'give only the name of the image, without its pool'),
   options: z.record(z.string(), z.string()),
+  /** Only checks. */
+  isPreview: z.boolean().optional(),
 });
 /** What `volume import --rbd-image` asks for. */
 export type ImageImport = z.infer<typeof imageImportShape>;
@@ -65,7 +67,7 @@ export async function importImage(ctx: Ctx, deps: ImageImportDeps, request: Imag
       `option ${fixed}: an imported image stays as it is. Leave that option out`,
     );
   const volume = await work.locks.run(ctx, name, () => adopt(ctx, deps, request));
-  if (deps.records.usedBy(volume) !== undefined) return [];
+  if (request.isPreview === true || deps.records.usedBy(volume) !== undefined) return [];
   // The first mount moves the files to where containers and backups look for them.
   const mountId = `import-${randomUUID()}`;
   await service.mount(ctx, name, mountId).catch((cause: unknown) => {
@@ -97,6 +99,7 @@ async function adopt(ctx: Ctx, deps: ImageImportDeps, request: ImageImport): Pro
   const facts = await image.examine(ctx);
   const volume =
     known ?? recordOf(ctx, deps, { ...request, options: { ...request.options, pool: pool.name } }, facts);
+  if (request.isPreview === true) return volume;
   if (!known && !(await records.insert(ctx, volume, null))) throw takenNameError(request.volume);
   await failPoint('before imported image is renamed');
   await image.adopt(ctx, volume.id).catch(async (cause: unknown) => {

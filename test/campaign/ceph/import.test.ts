@@ -54,7 +54,10 @@ it.each([
   ['ext4', 'ext4', EXT4, '64M'],
   ['ext3', 'ext4', 'mkfs.ext3 -q -b 1024 -d files image', '64M'],
 ])('keeps the files of an image with %s', async (name, fs, script, size) => {
+  expect((await importImage(name, '--dry-run')).stderr).toContain('does not exist');
   await makeImage(name, script, size);
+  expect((await importImage(name, '--dry-run')).stdout).toContain('gets a new name');
+  expect(await openebsOk(host, 'volume ls -q')).not.toContain(name);
   await imported(name);
   expect(await statusOf(host, name)).toMatchObject({ fs, pool: 'ceph', state: 'ready', error: '' });
   expect(await runOn(host, name, SHOW)).toBe(SHOWN);

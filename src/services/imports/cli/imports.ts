@@ -64,10 +64,12 @@ async function importImage(
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
   const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: parseOptArguments(opt) };
-  if (dryRun)
+  if (dryRun) {
+    await admin.post('/v1/imports/images', { ...request, isPreview: true }, BEGIN_TIMEOUT_MS);
     return outputOfPlan([
       `image ${image} gets a new name as volume ${volume}, and its files move into its directory "data"`,
     ]);
+  }
   const { remarks } = await admin.post('/v1/imports/images', request, BEGIN_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }

@@ -68,7 +68,7 @@ export class Protections {
       await checkOptions(this.#projects.deps, request);
       return { running: running.id };
     }
-    const { shown } = await this.#planner.plan(ctx, request);
+    const { shown } = await this.#planAndCheck(ctx, request);
     return { ...shown, facts: [...shown.facts, ...(await this.#warningsOf(ctx, request, shown))] };
   }
 
@@ -125,12 +125,17 @@ export class Protections {
     agreed: readonly string[],
     poolFailure?: string,
   ): Promise<Planned> {
-    const { parameters, shown } = await this.#planner.plan(ctx, request, poolFailure);
+    const { parameters, shown } = await this.#planAndCheck(ctx, request, poolFailure);
     if (shown.places.some(({ place, volume }) => volume !== null && !agreed.includes(place.key)))
       throw new AppError(
         'conflict',
         `project ${request.project} has changed since its plan was shown: repeat the command`,
       );
+    return { parameters, shown };
+  }
+
+  async #planAndCheck(ctx: Ctx, request: ProtectRequest, poolFailure?: string): Promise<Planned> {
+    const { parameters, shown } = await this.#planner.plan(ctx, request, poolFailure);
     if (parameters.importPlan.sources.length > 0) await this.#imports.check(ctx, parameters.importPlan);
     return { parameters, shown };
   }

@@ -121,6 +121,22 @@ export class Change<Parameters extends OfPool = OfPool, Checkpoint = unknown> {
   }
 }
 
+/** Returns a change without an operation, with which a dry run makes the checks of a first step. */
+export function previewOf<Parameters extends OfPool, Checkpoint>(
+  ctx: Ctx,
+  deps: ChangeDeps,
+  parameters: Parameters,
+): Change<Parameters, Checkpoint> {
+  const operation: Partial<RunningOperation<Parameters, Checkpoint>> = {
+    id: '',
+    parameters,
+    reportProgress: () => undefined,
+    saveCheckpoint: () => Promise.resolve(),
+  };
+  // The cast: a check uses nothing else.
+  return new Change(ctx, deps, operation as RunningOperation<Parameters, Checkpoint>);
+}
+
 /** Returns a function that declares the steps of a kind. */
 export function stepsWith<Parameters extends OfPool, Checkpoint = unknown>(deps: ChangeDeps) {
   return (

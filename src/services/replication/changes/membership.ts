@@ -66,7 +66,7 @@ function leastCopiesFor(member: ObservedMember, { force }: AdditionParameters): 
   return force || member.node === null ? 1 : COPIES_FOR_WRITE;
 }
 
-async function checkAddition(change: Addition): Promise<void> {
+export async function checkAddition(change: Addition): Promise<void> {
   const { ctx, operation } = change;
   const { force, medium, name, node } = operation.parameters;
   await rejectIfNotFirst(change);
@@ -186,14 +186,7 @@ export function departureKind(deps: ChangeDeps): OperationKind<DepartureParamete
     name: 'pool reduction',
     parameters: departureParameters,
     steps: [
-      step('checking the other hosts', async (change) => {
-        const { name, node } = change.operation.parameters;
-        await rejectIfNotFirst(change);
-        const { ceph, members } = await change.observeCopies();
-        const member = members.find((one) => isOfNode(one, node));
-        const blocker = member && evacuationBlocker(name, ceph, member);
-        if (blocker) throw new AppError('in_use', `host ${member.host} is still needed, because ${blocker}`);
-      }),
+      step('checking the other hosts', checkDeparture),
       step('moving its data to the other hosts', async (change) => {
         const member = await find(change);
         if (member) await evacuate(change, member);
@@ -204,4 +197,13 @@ export function departureKind(deps: ChangeDeps): OperationKind<DepartureParamete
       }),
     ],
   };
+}
+
+export async function checkDeparture(change: Change<DepartureParameters>): Promise<void> {
+  const { name, node } = change.operation.parameters;
+  await rejectIfNotFirst(change);
+  const { ceph, members } = await change.observeCopies();
+  const member = members.find((one) => isOfNode(one, node));
+  const blocker = member && evacuationBlocker(name, ceph, member);
+  if (blocker) throw new AppError('in_use', `host ${member.host} is still needed, because ${blocker}`);
 }

@@ -193,14 +193,21 @@ export function upgradeKind(deps: ChangeDeps): OperationKind<OfPool, UpgradeChec
   };
 }
 
-async function checkUpgrade(change: Upgrade): Promise<void> {
-  const { ctx, deps, operation } = change;
+const reject = (why: string) => new AppError('conflict', `nothing was changed, because ${why}`);
+
+/** The checks of an upgrade that load no image. Returns the members. */
+export async function checkUpgradeHosts(change: Change): Promise<readonly ObservedMember[]> {
   await rejectIfNotFirst(change);
-  const reject = (why: string) => new AppError('conflict', `nothing was changed, because ${why}`);
   const { members } = await change.observe();
   const absent = members.filter(({ copy }) => copy === null);
   if (absent.length > 0)
     throw reject(`an upgrade needs ${hostsOf(absent)}: "docker openebs status" says what to do`);
+  return members;
+}
+
+async function checkUpgrade(change: Upgrade): Promise<void> {
+  const { ctx, deps, operation } = change;
+  const members = await checkUpgradeHosts(change);
   const offered = await Promise.all(
     members.map((member) => deps.call(ctx, nodeOf(member, operation.parameters), 'loadImage', null)),
   );

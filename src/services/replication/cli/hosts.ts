@@ -91,7 +91,11 @@ export function afterLeavingPool(leave: Run): Run<LeaveOptions, JsonOf<typeof pl
         await leave(call, context),
         `this host still serves its copy of pool ${name}. On another host, "docker openebs status" says how to replace it`,
       );
-    if (call.options.dryRun) return previewLeaving(context, await notesOnLeaving(admin, node));
+    if (call.options.dryRun) {
+      const notes = await notesOnLeaving(admin, node);
+      await admin.post('/v1/replicated-pool/leave-checks', { name }, REQUEST_MS);
+      return previewLeaving(context, notes);
+    }
     // Otherwise the plugin refuses.
     if (hasThreeOthers(found)) await askToLeave(context, call.options);
     await followMove(context, (await admin.post('/v1/replicated-pool/leave', { name }, REQUEST_MS)).id);

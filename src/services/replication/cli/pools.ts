@@ -9,7 +9,6 @@ import {
   type Run,
 } from '../../../cli/command.js';
 import { outputOfPlan, type PlanOptions, requireConsent, reviewPlan } from '../../../cli/consent.js';
-import { notFound } from '../../../cli/inspect.js';
 import type { MemberView } from '../health.js';
 import { resolveNode } from '../../../cli/node-settings.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
@@ -193,8 +192,9 @@ export const addHost: Run<AddOptions, JsonOf<typeof changedPoolJson>> = async (
   const { pool } = await context.admin.get('/v1/replicated-pool', {}, REQUEST_MS);
   const member = pool?.name === name ? pool.members.find((one) => one.node === node.id) : undefined;
   const plan = describeAddition(name, shown, member);
+  const request = { name, node: node.id, size, device, force };
   if (options.dryRun) {
-    await requireReplicated(context, name);
+    if (!member?.isServing) await context.admin.post('/v1/replicated-pool/add-checks', request, REQUEST_MS);
     return outputOfPlan([plan]);
   }
   if (member?.isServing) return report(context, name, [plan]);
@@ -202,7 +202,6 @@ export const addHost: Run<AddOptions, JsonOf<typeof changedPoolJson>> = async (
     printLines(context, [plan]);
     await requireConsent(context, options, { question: 'Replace it?', outcome: 'nothing was changed' });
   }
-  const request = { name, node: node.id, size, device, force };
   const { id } = await context.admin.post('/v1/replicated-pool/add', request, REQUEST_MS);
   explainInterrupt(context, 'extension', id);
   await followMove(context, id);
@@ -218,17 +217,12 @@ function describeAddition(name: string, host: string, member: MemberView | undef
     : `Host ${host} has a copy of pool ${name} that does not work. It is deleted, and made again from the others.`;
 }
 
-async function requireReplicated(context: CommandContext, name: string): Promise<void> {
-  const existing = await replicatedPoolName(context);
-  if (existing !== name) throw notFound('replicated pool', name, existing === null ? [] : [existing]);
-}
-
 export const upgradePool: Run<PlanOptions, JsonOf<typeof changedPoolJson>> = async (
   { names: [name = ''], options },
   context,
 ) => {
   const dryRun = await reviewPlan(context, options, `Upgrade ${name}?`, async () => {
-    await requireReplicated(context, name);
+    await context.admin.post('/v1/replicated-pool/upgrade-checks', { name }, REQUEST_MS);
     return [
       `the hosts of pool ${name} restart their Ceph one after the other, in the version of their plugin. There is no way back`,
     ];

@@ -16,7 +16,7 @@ import {
 } from '../../../../src/cluster/certificates/authority.js';
 import { takeNextStep } from '../../../../src/cluster/rotation/rotation.js';
 import { recordPendingJoin } from '../../../../src/cluster/rotation/pending-joins.js';
-import { beginRotation } from '../../../../src/cluster/requests/authority.js';
+import { beginRotation, rotateAuthority } from '../../../../src/cluster/requests/authority.js';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import type { Ctx } from '../../../../src/context.js';
 import { hookFailPoints } from '../../../../src/lib/fail-points.js';
@@ -25,6 +25,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { Operation, State } from '../../../../src/cluster/state/state.js';
+import { stub } from '../../../support/stub.js';
 import { isInSample } from '../../../support/exhaustive.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -285,6 +286,15 @@ describe('the rotation of the authority', () => {
     await expect(begin()).rejects.toMatchObject({ code: 'unavailable' });
     await expect(begin()).rejects.toThrow('host host-b is unavailable, host host-c is still joining');
     expect(await stepNow()).toBeNull();
+  });
+
+  it('is only checked by a dry run', async () => {
+    const preview = () =>
+      rotateAuthority(ctx, stub({ state, own: stub({ certificates: () => hosts[0]!.plugin }), clusterId: () => 'c1' }), { confirm: 'c1', isPreview: true });
+    await preview();
+    expect(await stepNow()).toBeNull();
+    await state.transact(ctx, { if: [], then: [{ delete: keys.alive('b') }] });
+    await expect(preview()).rejects.toThrow('host host-b is unavailable');
   });
 
   it('neither starts nor continues while the cluster is being taken down', async () => {
