@@ -66,6 +66,7 @@ export class ComposeEngine extends LocalVolumesEngine {
   override async remove(ctx: unknown, kind: Collection, key: string): Promise<void> {
     const container = kind === 'containers' ? this.containers.get(this.nameOf(key)) : undefined;
     await super.remove(ctx, kind, key);
+    if (kind === 'volumes') this.#emit({ type: 'volume', action: 'destroy', actorId: key, attributes: {} });
     if (container === undefined) return;
     this.troubles.delete(container.name);
     this.#report('destroy', container);

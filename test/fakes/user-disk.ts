@@ -77,6 +77,10 @@ export class FakeDisk implements UserDisk {
     return Promise.resolve(this.#resolve(file));
   }
 
+  isMissing(file: string): Promise<boolean> {
+    return Promise.resolve(!this.files.has(file));
+  }
+
   writablePaths(): Promise<string[]> {
     return Promise.resolve(this.writable);
   }

@@ -174,6 +174,8 @@ const volumeShape = {
   keepMs: z.number().nonnegative().optional(),
   /** It was created empty while the trash had an earlier volume of its name, with this ID. */
   replaces: volumeId.optional(),
+  /** A restore, an import or a clone has given it its files, so it is no empty replacement. */
+  isPopulated: z.literal(true).optional(),
   /** Its files were copied to a local volume or a directory, so its removal has lost nothing. */
   isExported: z.boolean().optional(),
   /** Only in the trash. */

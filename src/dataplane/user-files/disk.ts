@@ -1,11 +1,12 @@
 /** All access of the plugin to the files and directories of users on this host. */
-import { opendir } from 'node:fs/promises';
+import { lstat, opendir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { type JobMount, MissingSourceError } from '../jobs/jobs.js';
 import type { HostFiles, PathKind } from '../../docker/host-files.js';
 import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../docker/tar.js';
 import { AppError, hasCode } from '../../errors.js';
+import { unlessMissing } from '../../lib/files.js';
 import { followLinks } from '../../lib/host-root.js';
 import type { MountEntry } from '../../lib/mount-info.js';
 import { onDisk } from '../../lib/on-disk.js';
@@ -41,6 +42,8 @@ export interface UserDisk {
    * nothing, so use the result only to compare it.
    */
   targetOf(file: string): Promise<string | null>;
+  /** True only if its disk answers that nothing is where the path leads. It opens nothing. */
+  isMissing(file: string): Promise<boolean>;
   /** Returns the mountpoints of the host's disks and shares, except `/`. It waits for none of them. */
   mountpoints(): Promise<string[]>;
   /** Returns the real paths of the directories in which containers can make links. */
@@ -91,6 +94,11 @@ const TRANSIENT_MOUNTS = /\/(\.zfs|propagated-mount)(\/|$)/;
 const MAX_ARCHIVE_BYTES = 2 ** 20;
 /** A small directory can have 2,000 files, and a write waits for the disk after each. */
 const DISK_MS = 120_000;
+
+/** The hung share of one container must stop no other project, and take only one thread. */
+function shareOf(file: string): string {
+  return file.split('/', 3).join('/');
+}
 
 export class HostDisk implements UserDisk, UserArchives {
   readonly #deps: DiskDeps;
@@ -171,11 +179,16 @@ export class HostDisk implements UserDisk, UserArchives {
 
   async targetOf(file: string): Promise<string | null> {
     const root = await this.#deps.findRoot();
-    // The hung share of one container must stop no other project, and take only one thread.
-    const share = file.split('/', 3).join('/');
     // Linux follows longer chains, so such a path must equal no real one.
     const follow = async () => (await followLinks(root, file)) ?? 'a chain of too many links';
-    return onDisk(share, follow).catch(() => null);
+    return onDisk(shareOf(file), follow).catch(() => null);
+  }
+
+  async isMissing(file: string): Promise<boolean> {
+    const [root, target] = [await this.#deps.findRoot(), await this.targetOf(file)];
+    if (target?.startsWith('/') !== true) return false;
+    const find = () => unlessMissing(lstat(path.join(root, target)));
+    return (await onDisk(shareOf(file), find).catch(() => undefined)) === null;
   }
 
   async mountpoints(): Promise<string[]> {

@@ -133,7 +133,12 @@ export class HostPopulator implements Populator {
     await this.#permits.revoke(population);
     await failPoint('before populating opens its volume');
     if (volume?.populating?.operation === population.operation)
-      await records.change(ctx, volume, (now) => ({ ...now, populating: undefined, replaces: undefined }));
+      await records.change(ctx, volume, (now) => ({
+        ...now,
+        populating: undefined,
+        replaces: undefined,
+        isPopulated: true,
+      }));
     if (volume?.reservation?.operation === population.operation && !staysMounted)
       await this.#unmount(ctx, population, volume);
   }

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import { routeNameShape } from './hosts/forwarding.js';
+import { acceptLosses, restoreFiles } from './losses/requests.js';
 import { acceptPaths, inspectProject, listDirectories, locateProject } from './inspection.js';
 import { describeCrashLoop } from './health/finding.js';
 import type { ProjectDeps } from './deps.js';
@@ -78,6 +79,15 @@ export function projectRoutes(
     post('/v1/projects/accepted-paths', {
       input: z.strictObject({ project, changes: z.array(pathChangeShape).readonly() }),
       handle: (request) => acceptPaths(ctx, deps, request.project, request.changes),
+    }),
+    post('/v1/projects/accepted-losses', {
+      input: z.strictObject({ project, ids: z.array(z.string()).readonly() }),
+      handle: async (request) => ({ losses: await acceptLosses(ctx, deps, request.project, request.ids) }),
+    }),
+    post('/v1/projects/deleted-files', {
+      hasFiles: true,
+      input: z.strictObject({ project, files: paths }),
+      handle: async (request) => ({ deleted: await restoreFiles(ctx, deps, request.project, request.files) }),
     }),
     post('/v1/projects/read-files', {
       input: z.strictObject({

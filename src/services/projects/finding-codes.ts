@@ -26,6 +26,20 @@ export const codes = {
     means: 'an empty volume has replaced one in the trash',
     command: 'volume restore ID --replace',
   },
+  'volume-gone': {
+    means: 'an empty volume has replaced one that is gone',
+    command: 'project accept PROJECT',
+    onlyIf: 'you need no backup of it',
+  },
+  'volume-unused': {
+    means: 'a new place has replaced protected data',
+    command: 'snapshot rollback -p PROJECT --keep-data',
+    onlyIf: 'the last update has caused it',
+  },
+  'file-deleted': {
+    means: 'a file of a protected project is gone',
+    command: 'project repair PROJECT',
+  },
   'database-replaced': {
     means: 'a database in a new place has replaced protected data',
     command: 'snapshot rollback -p PROJECT --keep-data',

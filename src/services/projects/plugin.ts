@@ -13,10 +13,12 @@ import { Definitions } from './definition/definitions.js';
 import { findComposeOptions } from './definition/compose-options.js';
 import { createParser } from './definition/parser.js';
 import { createCrashLoops } from './health/crash-loops.js';
+import { publishFailedUpdates } from './health/failed-updates.js';
 import { HealthWatch } from './health/watch.js';
 import { rejectIfOfOtherHost } from './hosts/foreign-volumes.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
+import { noteRemoval } from './losses/local-volumes.js';
 import { projectMetrics, type WithReports } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
 import { scanNewPlaces } from './places/new-places.js';
@@ -87,6 +89,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       service.updates.onEvent(item);
     });
     const health = new HealthWatch(ctx, deps, projectRecords);
+    publishFailedUpdates(ctx, deps, projectRecords);
     scanNewPlaces(ctx, tracker);
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);
@@ -117,6 +120,9 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
         service.problems.onEvent(item);
         tracker.onEvent(item);
         health.onEvent(item);
+        noteRemoval(ctx, tracker, service.locks, item).catch((err: unknown) => {
+          ctx.log.warn({ err }, 'cannot note the removal of a local volume');
+        });
       },
     };
   },

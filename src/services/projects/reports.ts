@@ -8,10 +8,10 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { findLongHold } from '../snapshots/front.js';
 import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
-import { describeFailure } from './health/finding.js';
+import { describeFailedUpdate, describeFailure } from './health/finding.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { aboutPlace, describePlace, gapOf, isLeftBehind } from './places/place.js';
-import { describeReplacedVolumes, findReplacedVolumes } from './places/replaced-volumes.js';
+import { describeLosses, findLosses } from './losses/findings.js';
 import { keptUpdatesOf } from './model/kept-updates.js';
 import type { Place } from './model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from './snapshots/limits.js';
@@ -39,8 +39,6 @@ export interface ProjectReport {
   readonly gaps: readonly Finding[];
   readonly problems: readonly Finding[];
 }
-
-const KINDS_WITHOUT_UNDO = ['directory', 'local volume', 'foreign volume'];
 
 export class ProjectReports {
   readonly extensions: ProjectExtension[] = [];
@@ -83,7 +81,7 @@ export class ProjectReports {
       snapshotSchedule: protection?.options['snapshots'],
       undoesUpdates: keptUpdatesOf(record) > 0,
       placesWithoutUndo: places
-        .filter(({ isLeftOut, isSmall, kind }) => !isLeftOut && !isSmall && KINDS_WITHOUT_UNDO.includes(kind))
+        .filter((place) => isLeftBehind(place) && !place.isSmall)
         .map(({ key }) => key),
     };
     const located = (finding: Finding) => locate(name, known.host, finding);
@@ -102,8 +100,13 @@ export class ProjectReports {
     if (renamed) return { ...known, isPromised: false, gaps: [], problems: [located(renamed)] };
     const reports = this.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
     const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
-    const replaced = findReplacedVolumes(this.#records, record);
-    const others = places.filter((place) => !replaced.some((one) => one.place === place));
+    const losses = findLosses(this.#records, record);
+    const others = places.filter(({ key }) => !losses.some((one) => one.former && one.key === key));
+    // The gap of a database says more than the loss.
+    const hasOwnGap = (place: Place) => lostUndoOf(record, place)?.code === 'database-replaced';
+    const shown = losses.filter(
+      ({ successor }) => !places.some((one) => one.key === successor && hasOwnGap(one)),
+    );
     const gaps = [
       ...others.flatMap((place) => lostUndoOf(record, place) ?? []),
       ...places.flatMap((place) => gapOf(name, place) ?? []),
@@ -116,7 +119,8 @@ export class ProjectReports {
       gaps: isPromised ? gaps.map(located) : [],
       problems: [
         ...(protection && record.failure ? describeFailure(name, record.failure, protection.directory) : []),
-        ...describeReplacedVolumes(record, replaced),
+        ...describeLosses(record, shown),
+        ...describeFailedUpdate(name, record.failedUpdate),
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),
         ...this.#longHold(record),

@@ -63,9 +63,15 @@ export class ProjectStore {
   readonly #changes = new Map<string, number>();
   readonly #manifests: ParsedFiles<Manifest> = new RecentMap(PROJECTS_IN_MEMORY);
   readonly #outlines: ParsedFiles<Outline> = new Map();
+  readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(directory: string) {
     this.#directory = directory;
+  }
+
+  /** Calls the listener when a manifest of a project has been saved or deleted. */
+  onManifest(listener: (project: string) => void): void {
+    this.#listeners.push(listener);
   }
 
   /** Returns the projects that have a directory. */
@@ -187,8 +193,9 @@ export class ProjectStore {
   }
 
   /** Deletes a manifest if it exists. */
-  delete(project: string, name: string): Promise<void> {
-    return rm(this.#pathOf(project, fileOf(name)), { force: true });
+  async delete(project: string, name: string): Promise<void> {
+    await rm(this.#pathOf(project, fileOf(name)), { force: true });
+    for (const listener of this.#listeners) listener(project);
   }
 
   /** Returns null if it is missing or damaged. The next capture then writes it again. */
@@ -286,6 +293,7 @@ export class ProjectStore {
     // Two writes within one tick of the kernel's clock can have the same stamp.
     for (const known of [this.#manifests, this.#outlines]) known.get(project)?.delete(file);
     this.#changes.set(project, (this.#changes.get(project) ?? 0) + 1);
+    if (file.startsWith(PREFIX)) for (const listener of this.#listeners) listener(project);
   }
 }
 

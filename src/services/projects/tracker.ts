@@ -38,6 +38,8 @@ import {
   type ProjectSummary,
   volumesOf,
 } from './hosts/records.js';
+import { findMissing, lossesOfFiles, watchedFilesOf } from './losses/files.js';
+import { reviewLosses } from './losses/review.js';
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
 import { observeProject } from './observation.js';
@@ -96,6 +98,8 @@ export class ProjectTracker {
   readonly #states = new Map<string, ProjectState>();
   /** By project: where its paths led at its last inspection. */
   readonly #lastPaths = new Map<string, RealPaths>();
+  /** By project: its watched files, and which of them were missing at its last inspection. */
+  readonly #lastFiles = new Map<string, { readonly files: string[]; readonly missing: string[] }>();
   readonly #listeners: ((project: string) => void)[] = [];
   readonly #inspectionListeners: ((name: string, project: Project | null) => void)[] = [];
 
@@ -149,12 +153,15 @@ export class ProjectTracker {
         this.#queue.add(record.name);
   }
 
-  /** Inspects the projects with a path that leads elsewhere than before. Docker has no event for that. */
+  /** Inspects the projects with a path that leads elsewhere, or is gone. Docker has no event for that. */
   async checkPaths(): Promise<void> {
     for (const [project, last] of this.#lastPaths) {
       const found = await resolvePaths(this.#deps.userDisk, Object.keys(last));
       if (!isDeepStrictEqual(found, last)) this.#queue.add(project);
     }
+    for (const [project, { files, missing }] of this.#lastFiles)
+      if (!isDeepStrictEqual(await findMissing(this.#deps, project, files), missing))
+        this.#queue.add(project);
   }
 
   /**
@@ -302,7 +309,10 @@ export class ProjectTracker {
     const deployed = { definition, state, places, scans };
 
     // A change can be in a file that the user has edited, so only a new reading shows its end.
-    const isEdited = state.changedPaths !== undefined || state.hasUntrustedEdits === true;
+    const files = hasContainers ? watchedFilesOf(deployed, node) : [];
+    const missing = await findMissing(this.#deps, name, files);
+    const isEdited =
+      state.changedPaths !== undefined || state.hasUntrustedEdits === true || missing.length > 0;
     const present = options.readsFiles || isEdited ? await this.#withPresentFiles(ctx, deployed) : null;
     const untrusted = present ? untrustedEditsOf(deployed, present) : [];
     places = [...places, ...untrusted];
@@ -310,6 +320,9 @@ export class ProjectTracker {
     if (!isFollowed) return project;
     state = await this.#comparePaths(deployed, present, options.accepted);
     state = { ...state, hasUntrustedEdits: untrusted.length > 0 ? true : undefined };
+    const deleted = present ? lossesOfFiles(deployed, present, missing) : [];
+    state = reviewLosses(this.#deps.records, { ...deployed, state }, deleted);
+    this.#lastFiles.set(name, { files, missing });
 
     if (JSON.stringify(projectStateShape.parse(state)) !== JSON.stringify(stored))
       await this.#saveState(name, state);
@@ -423,10 +436,11 @@ export class ProjectTracker {
   }
 
   async #publish(ctx: Ctx, summary: ProjectSummary): Promise<void> {
-    // The failure is the part of health/watch.ts.
+    // The failures are the part of health/.
     const former = await this.#deps.projectRecords.change(ctx, summary.name, (now) => ({
       ...summary,
       failure: now?.failure,
+      failedUpdate: now?.failedUpdate,
     }));
     const text = JSON.stringify(summary);
     // A listener may inspect the project, which must not call it again.
@@ -438,6 +452,7 @@ export class ProjectTracker {
   async #withdraw(ctx: Ctx, project: string): Promise<void> {
     const { node, projectRecords } = this.#deps;
     this.#lastPaths.delete(project);
+    this.#lastFiles.delete(project);
     const isRecorded = projectRecords.known().some((one) => one.node === node && one.name === project);
     if (isRecorded || this.#published.has(project))
       await projectRecords.change(ctx, project, () => undefined);
@@ -491,7 +506,7 @@ function summaryOf(
   state: ProjectState,
   places: readonly Place[],
 ): Omit<ProjectSummary, 'hasContainers'> {
-  const { generation, id, lineage, protection, rolledBack, snapshotSkip } = state;
+  const { acceptedLosses, generation, id, lineage, losses, protection, rolledBack, snapshotSkip } = state;
   const changedPaths = state.changedPaths?.slice(0, MAX_RECORDED_CHANGES);
   const withData = places.filter(({ kind }) => !['definition', 'read-only', 'no data'].includes(kind));
   return {
@@ -503,6 +518,8 @@ function summaryOf(
     rolledBack,
     snapshotSkip,
     changedPaths,
+    losses,
+    acceptedLosses,
     places: withData,
   };
 }

@@ -110,7 +110,7 @@ function describeMismatch(
 
 /** Marks the record of a new volume as a clone of `origin`. */
 export function asCloneOf(volume: VolumeRecord, origin: VolumeRecord): VolumeRecord {
-  return { ...volume, cloning: { originId: origin.id } };
+  return { ...volume, cloning: { originId: origin.id }, isPopulated: true };
 }
 
 /**

@@ -173,10 +173,13 @@ it('sets each remedy as a command with sudo, also one without a button', async (
 
 it('calls the undo failed while the last update has no snapshot of the data', async () => {
   const report = { host: 'web1', isProtected: true, undoesUpdates: true, gaps: [], problems: [] };
-  const projects = ['shop', 'wiki'].map((name) => ({ ...report, name }));
   const finding = wrong('update-without-snapshot', 'project shop', 'has no snapshot', '');
+  const problems = [about({ application: 'shop' }, finding)];
+  const projects = [
+    { ...report, name: 'shop', problems },
+    { ...report, name: 'wiki' },
+  ];
   plugin.answers['GET /v1/project-reports'] = { host: 'web1', projects };
-  plugin.answers['GET /v1/project-problems'] = { problems: [about({ application: 'shop' }, finding)] };
   await open();
   await shows(region('Applications'), /shop running failed its last update has no .* wiki running updates/);
 });

@@ -105,6 +105,23 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
   });
 
+  it('is printed for a deleted .env, a mistyped path, and a volume that has no trash', async () => {
+    const shop = await start('slip', ['./files:/d/a', 'cache:/d/b'], { volumes: { cache: {} } });
+    await shop.run(`echo V=1 >.env; chmod 600 .env; ${UP} --force-recreate`);
+    await shop.run('docker openebs project protect --yes -o backup=none --keep slip_cache');
+    await shop.run('rm .env');
+    await followRemedy([host], 'file-deleted');
+    expect(await shop.run('cat .env; stat -c %a .env')).toBe('V=1\n600');
+
+    await shop.run(`sed -i 's,./files:,./flies:,' compose.yaml; ${UP}`);
+    await followRemedy([host], 'volume-unused');
+    expect(await ordersOf(shop)).toBe('tea tea');
+
+    await shop.run(`docker compose down -v; ${UP}`);
+    await followRemedy([host], 'volume-gone');
+    expect(await ordersOf(shop)).toBe('tea');
+  });
+
   it('is printed for a lost container, and for a database in a new place', async () => {
     const shop = new Application(host, 'lost');
     const services = { app: idleService({ volumes: ['./data:/d/a'] }), web: idleService() };

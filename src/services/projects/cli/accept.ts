@@ -1,4 +1,4 @@
-/** The command with which root agrees to the changed paths of a project. */
+/** The command with which root agrees to the changed paths of a project, and to what it has lost. */
 import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
 import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { count, plain } from '../../../lib/text.js';
@@ -9,7 +9,7 @@ import type { acceptedPathsJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** Runs `project accept`. The plugin accepts only what the command has shown. */
-export const acceptPaths: Run<PlanOptions, JsonOf<typeof acceptedPathsJson>> = async (
+export const acceptChanges: Run<PlanOptions, JsonOf<typeof acceptedPathsJson>> = async (
   { names: [project = ''], options },
   context,
 ) => {
@@ -17,23 +17,35 @@ export const acceptPaths: Run<PlanOptions, JsonOf<typeof acceptedPathsJson>> = a
   const accept = (changes: readonly PathChange[]) =>
     admin.post('/v1/projects/accepted-paths', { project, changes }, CHANGE_TIMEOUT_MS);
   const { changes, refusals } = await accept([]);
+  const acceptLosses = (ids: readonly string[]) =>
+    admin.post('/v1/projects/accepted-losses', { project, ids }, CHANGE_TIMEOUT_MS);
+  const { losses } = await acceptLosses([]);
+  const lost = losses.map(({ what }) => what);
   const warnings = refusals.map((text) => `${text}. Then run "docker compose up -d", and this command again`);
-  const output = { document: { project, changes, refusals }, text: `${project}\n` };
-  if (changes.length === 0)
-    return { ...output, notes: [`no path of project ${project} has changed`, ...warnings] };
+  const output = { document: { project, changes, refusals, losses: lost }, text: `${project}\n` };
+  if (changes.length + losses.length === 0)
+    return {
+      ...output,
+      notes: [`no path of project ${project} has changed, and it has lost nothing`, ...warnings],
+    };
 
-  const plan = [...changes.flatMap(linesOf), ...warnings];
+  const plan = [...changes.flatMap(linesOf), ...lost, ...warnings];
   if (options.dryRun) return { ...outputOfPlan(plan), document: output.document };
   printLines(context, plan);
   await requireConsent(context, options, {
-    question: `Let backups read and rollbacks write ${count(changes.length, 'new path')}?`,
+    question:
+      changes.length > 0
+        ? `Let backups read and rollbacks write ${count(changes.length, 'new path')}?`
+        : 'This deletes nothing. Keep the project as it is?',
     outcome: 'nothing was accepted',
   });
-  if ((await accept(changes)).changes.length === 0) return output;
-  throw new Failure(
-    exitCodes.failed,
-    `nothing was accepted, because the paths of project ${project} have changed again: repeat the command`,
-  );
+  if (changes.length > 0 && (await accept(changes)).changes.length > 0)
+    throw new Failure(
+      exitCodes.failed,
+      `nothing was accepted, because the paths of project ${project} have changed again: repeat the command`,
+    );
+  if (losses.length > 0) await acceptLosses(losses.map(({ id }) => id));
+  return output;
 };
 
 function linesOf({ agreed, now, path }: PathChange): string[] {

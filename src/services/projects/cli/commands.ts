@@ -14,6 +14,7 @@ import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
 import type { ProjectChoice } from './current-project.js';
 import {
   acceptedPathsJson,
+  restoredFilesJson,
   inspectedProjectJson,
   movedProjectJson,
   projectRollbackJson,
@@ -143,16 +144,28 @@ export const projectCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'project accept',
-    summary: 'Accept that the paths of a project lead elsewhere now',
+    summary: 'Accept that a path of a project leads elsewhere, or that a volume or a file is gone',
     examples: ['project accept shop'],
     details:
       'If a symbolic link changes where a file or a directory of a project is, the plugin stops reading and writing its files.\n' +
-      'This command shows each change, and asks. Accept only what you have changed yourself.\n' +
+      'This command shows each change and each loss that "status" reports, and asks. Accept only what you have changed yourself.\n' +
       WITHOUT_PROJECT,
     arguments: [optionalProject],
     options: planOptions,
     json: acceptedPathsJson,
-    load: async () => inCurrentProject((await import('./accept.js')).acceptPaths),
+    load: async () => inCurrentProject((await import('./accept.js')).acceptChanges),
+  }),
+  withOptions({
+    name: 'project repair',
+    summary: 'Write the deleted Compose files, env files and mounted files of a project again',
+    examples: ['project repair shop'],
+    details:
+      'Each file gets the content with which Compose has created the containers. This replaces no file, and stops nothing.\n' +
+      WITHOUT_PROJECT,
+    arguments: [optionalProject],
+    options: planOptions,
+    json: restoredFilesJson,
+    load: async () => inCurrentProject((await import('./repair.js')).restoreFiles),
   }),
   withOptions({
     name: 'project move',

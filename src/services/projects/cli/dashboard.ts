@@ -64,13 +64,9 @@ export const dashboard: DashboardPart = {
       },
     };
   },
-  async readOverview(admin, { parts = [] }) {
+  async readOverview(admin) {
     const answer = await getIfAnswered(admin, '/v1/project-reports');
     const projects = answer?.projects ?? [];
-    // Only the host of a project finds this.
-    const withoutData = parts
-      .flatMap(({ findings }) => findings)
-      .filter(({ code }) => code === 'update-without-snapshot');
     return {
       unlisted: projects
         .filter(({ hasContainers, isPromised }) => isPromised && !hasContainers)
@@ -79,7 +75,7 @@ export const dashboard: DashboardPart = {
         const { host, kind, name } = application;
         if (kind !== 'project') return { facts: factsOn(undefined) };
         const report = projects.find((one) => one.name === name && one.host === host);
-        const hasFailed = host === answer?.host && withoutData.some((one) => one.application === name);
+        const hasFailed = report?.problems.some(({ code }) => code === 'update-without-snapshot');
         return {
           ...notesOn(application, report, volumes),
           ...(hasFailed && { safeguards: { [UNDO]: FAILED_UNDO } }),

@@ -224,7 +224,10 @@ export const acceptedPathsJson = object({
   project: string,
   changes: list(object({ path: string, agreed: maybe(string), now: string })),
   refusals: messages,
+  losses: messages,
 });
+
+export const restoredFilesJson = orPlan(object({ project: string, files: strings }));
 
 export const movedProjectJson = orPlan(
   object({

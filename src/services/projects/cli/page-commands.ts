@@ -38,6 +38,12 @@ export const remedyKinds: readonly RemedyKind[] = [
     requireHost: requireProjectHost,
   },
   {
+    label: 'Restore files',
+    command: 'openebs project repair',
+    plan: null,
+    requireHost: requireProjectHost,
+  },
+  {
     label: 'Keep it as it is',
     command: 'openebs snapshot create -p',
     plan: 'This takes a snapshot of the project as it is now.',

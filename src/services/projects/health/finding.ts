@@ -1,8 +1,9 @@
 /** Says what has failed in a project, and what to do. */
 import { few } from '../../../lib/text.js';
-import type { FailedContainer, ProjectFailure } from '../model/failure.js';
+import type { FailedContainer, FailedUpdate, ProjectFailure } from '../model/failure.js';
 import type { CrashLoop } from './crash-loops.js';
 import { rollbackRemedy } from '../rollback/command.js';
+import { DAY_MS } from '../snapshots/history.js';
 import { about, type Finding, wrong } from '../../../lib/finding.js';
 import { advice, command, joinAdvice, onHost } from '../../../lib/remedy.js';
 
@@ -69,4 +70,13 @@ function describeFaults(project: string, { containers, update }: ProjectFailure)
 function describeContainer({ exitCode, fault, name }: FailedContainer): string {
   if (fault === 'exited') return `${name} has exited with code ${String(exitCode)}`;
   return `${name} ${fault === 'unhealthy' ? 'is unhealthy' : fault}`;
+}
+
+/** Returns nothing after a day, as `openUpdate` does. */
+export function describeFailedUpdate(project: string, update: FailedUpdate | undefined): Finding[] {
+  if (update === undefined || Date.now() - Date.parse(update.at) > DAY_MS) return [];
+  const what = `the update of ${few(update.services)} at ${update.at} has no snapshot of its data: ${update.reason}`;
+  const accept = command`docker openebs snapshot create -p ${project}`;
+  const todo = advice`if the project works, accept it as it is: ${accept}. Otherwise, see how far you can go back: docker openebs snapshot ls -p ${project}`;
+  return [wrong('update-without-snapshot', `project ${project}`, what, todo)];
 }

@@ -9,7 +9,7 @@ import { keys } from '../../../cluster/state/keys.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { CRASH_LOOPS, crashLoopsRecord } from '../health/crash-loops.js';
-import { failureShape } from '../model/failure.js';
+import { failedUpdateShape, failureShape } from '../model/failure.js';
 import { isProjectName } from '../model/name.js';
 import { placeShape } from '../model/place.js';
 import { projectStateShape } from '../model/state.js';
@@ -18,13 +18,14 @@ import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.
 const PREFIX = `${keys.root}projects/`;
 
 const summaryShape = projectStateShape
-  .omit({ databases: true, realPaths: true, smallDirectories: true, unmountedLogs: true })
+  .omit({ databases: true, knownVolumes: true, realPaths: true, smallDirectories: true, unmountedLogs: true })
   .extend({
     name: z.string().refine(isProjectName),
     hasContainers: z.boolean(),
     /** Only those that can have data. */
     places: z.array(placeShape),
     failure: failureShape.optional(),
+    failedUpdate: failedUpdateShape.optional(),
   });
 /** One project of a host. */
 export type ProjectSummary = z.infer<typeof summaryShape>;

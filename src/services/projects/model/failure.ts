@@ -1,4 +1,4 @@
-/** Why a protected project does not work. Other hosts show it, so it has no free text. */
+/** What has failed in a protected project. Other hosts show it, so it has nothing that a container prints. */
 import { z } from 'zod';
 import { SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 
@@ -19,3 +19,12 @@ export const failureShape = z.object({
   update: z.string().regex(SNAPSHOT_NAME).optional(),
 });
 export type ProjectFailure = z.infer<typeof failureShape>;
+
+export const failedUpdateShape = z.object({
+  /** RFC 3339. */
+  at: z.string(),
+  services: z.array(z.string()),
+  reason: z.string(),
+});
+/** The last update of a project, if it has no snapshot of the data. */
+export type FailedUpdate = z.infer<typeof failedUpdateShape>;

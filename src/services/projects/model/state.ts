@@ -3,6 +3,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { isWithin } from '../../../lib/paths.js';
 import { Format } from '../../../lib/formats/format.js';
+import { knownVolumeShape, lossShape } from './loss.js';
 
 const overrideFileShape = z.object({
   path: z.string(),
@@ -96,6 +97,12 @@ export const projectStateShape = z.object({
   unmountedLogs: z.record(z.string(), z.string()).optional(),
   /** The sources of the places that snapshots have as files, as of the last scan or snapshot. */
   smallDirectories: z.array(z.string()).optional(),
+  /** The volumes that have, or had, its data. They never leave this host. */
+  knownVolumes: z.array(knownVolumeShape).optional(),
+  /** What it has lost, as of the last inspection (losses/review.ts). */
+  losses: z.array(lossShape).optional(),
+  /** The IDs of the losses that root has accepted. */
+  acceptedLosses: z.array(z.string()).optional(),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
 });

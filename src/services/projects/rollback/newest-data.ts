@@ -14,7 +14,7 @@ const EMPTIED_SHARE = 0.1;
 
 /**
  * Returns the newest snapshot that has data. A schedule goes on after `rm -rf`, so it skips those in which a
- * volume has lately been emptied, or a directory deleted.
+ * volume has lately been emptied or replaced, or a directory deleted.
  */
 export async function findNewestData(
   ctx: Ctx,
@@ -30,7 +30,24 @@ export async function findNewestData(
     volumesWithSnapshot(newest).map((volume) => findBeforeLoss(ctx, deps, history, volume)),
   );
   const beforeDeletion = await findBeforeDeletion(ctx, deps, history, newest);
-  return history.find((one) => [...beforeLosses, beforeDeletion].includes(one)) ?? newest;
+  const beforeReplacements = await findBeforeReplacements(deps, project, history);
+  return (
+    history.find((one) => [...beforeLosses, ...beforeReplacements, beforeDeletion].includes(one)) ?? newest
+  );
+}
+
+/** Returns the last snapshot of each volume that an empty one has lately replaced. */
+async function findBeforeReplacements(
+  { store }: ProjectDeps,
+  project: string,
+  history: readonly Manifest[],
+): Promise<Manifest[]> {
+  const { losses = [] } = (await store.findState(project)) ?? {};
+  return losses
+    .filter(
+      ({ kind, noticedAt }) => kind === 'replaced volume' && Date.now() - Date.parse(noticedAt) <= RECENT_MS,
+    )
+    .flatMap(({ id }) => history.findLast(({ volumes }) => volumes.some((one) => one.id === id)) ?? []);
 }
 
 /** Returns the last recent snapshot with a small directory that the containers mount, and that is gone. */

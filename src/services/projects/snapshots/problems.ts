@@ -2,7 +2,6 @@
 import type { Ctx } from '../../../context.js';
 import type { StreamItem } from '../../../docker/docker-event.js';
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
-import { few } from '../../../lib/text.js';
 import { versionOf } from '../comparison.js';
 import type { ProjectDeps } from '../deps.js';
 import type { SavedVolume } from '../model/definition.js';
@@ -11,9 +10,8 @@ import { isProjectName } from '../model/name.js';
 import type { Usability } from '../project-requests.js';
 import { defaultSnapshot } from '../rollback/target.js';
 import type { Outline } from '../store.js';
-import { openUpdate } from './history.js';
 import { UsabilityCheck } from './usability.js';
-import { about, type Finding, note, wrong } from '../../../lib/finding.js';
+import { about, type Finding, note } from '../../../lib/finding.js';
 import { advice, type AdvicePart, command, joinAdvice } from '../../../lib/remedy.js';
 
 /** The problems of one project, and what they depend on. */
@@ -124,8 +122,6 @@ async function problemsOf(deps: ProjectDeps, check: UsabilityCheck, project: str
     await read(snapshots.findLast(({ kind }) => kind === 'rollback')),
   ].filter((manifest) => manifest !== null);
   const checked = await Promise.all(reliedOn.map(async (one) => [one, await check.of(one)] as const));
-  // A failover leaves the snapshots here. Nothing that a user does on the new host would end their problem.
-  const isHere = (await store.findState(project).catch(() => true)) !== null;
   const ofFiles = damaged.map((name) =>
     aboutSnapshot(
       project,
@@ -137,22 +133,12 @@ async function problemsOf(deps: ProjectDeps, check: UsabilityCheck, project: str
 
   return {
     problems: [
-      ...updateProblems(isHere ? await read(openUpdate(snapshots, Date.now())) : null),
       ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
       ...ofFiles,
     ].map((finding) => about({ application: project }, finding)),
     volumes: reliedOn.flatMap(({ volumes }) => volumes),
     isVolatile: checked.some(([, { usable }]) => usable !== 'yes'),
   };
-}
-
-function updateProblems(last: Manifest | null): Finding[] {
-  if (last?.update?.failure === undefined) return [];
-  const { createdAt, project, update } = last;
-  const what = `the update of ${few(update.services)} at ${createdAt} has no snapshot of its data: ${last.update.failure}`;
-  const accept = command`docker openebs snapshot create -p ${project}`;
-  const todo = advice`if the project works, accept it as it is: ${accept}. Otherwise, see how far you can go back: docker openebs snapshot ls -p ${project}`;
-  return [wrong('update-without-snapshot', `project ${project}`, what, todo)];
 }
 
 function aboutSnapshot(project: string, name: string, what: string, todo: AdvicePart): Finding {

@@ -170,13 +170,50 @@ export const rows: Row[] = [
   {
     code: 'volume-replaced',
     when: 'by an openebs volume, in a project that is not protected',
-    remedies: ['volume restore', 'volume rm --now'],
+    remedies: ['volume restore', 'project accept shop'],
     async make() {
       const hosts = await PluginCluster.start({ trashKeepMs: TRASH_MS });
       await createProjectVolume(hosts, 'db');
       await hosts.openebs('volume rm db');
       await createProjectVolume(hosts, 'db');
       await composeUp(hosts, { mounts: ['db:/data'] });
+      return { hosts };
+    },
+  },
+  {
+    code: 'volume-gone',
+    when: 'without a trash',
+    remedies: ['project accept shop'],
+    async make() {
+      const hosts = await startShop('updates=none');
+      await hosts.follow(DOWN);
+      await hosts.dockers.one.remove(ctx, 'volumes', 'db');
+      await createProjectVolume(hosts, 'db');
+      await composeUp(hosts, { mounts: ['db:/data'] });
+      return { hosts };
+    },
+  },
+  {
+    code: 'volume-unused',
+    when: 'after a mistyped path',
+    remedies: ['snapshot rollback -p shop --keep-data', 'project accept shop'],
+    async make() {
+      const hosts = await startConverted();
+      hosts.disks.one.files.set('/srv/shop/data', '');
+      await composeUp(hosts, { mounts: ['shop_cache:/cache', '/srv/shop/dta:/data'] });
+      return { hosts };
+    },
+  },
+  {
+    code: 'file-deleted',
+    when: 'after "rm .env"',
+    remedies: ['project repair shop', 'project accept shop'],
+    async make() {
+      const hosts = await PluginCluster.start();
+      hosts.disks.one.files.set('/srv/shop/.env', 'PASSWORD=secret');
+      await protectShop(hosts);
+      hosts.disks.one.files.delete('/srv/shop/.env');
+      await hosts.runTask('projects');
       return { hosts };
     },
   },

@@ -31,6 +31,7 @@ const STOPPING = [
   ['project move shop web2', 'moves to host web2', 'acts'],
   ['project protect shop', 'shop-db, briefly', 'refuses'],
   ['project prune shop', 'local volume db-original', 'refuses'],
+  ['project repair shop', '/srv/shop/.env gets', 'acts'],
   ['project unprotect shop', 'a local volume', 'refuses'],
   ['snapshot rollback db', 'sets aside', 'refuses'],
   ['volume import db --recreate', 'lose their logs', 'acts'],
@@ -96,6 +97,8 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
     objections: [],
     isNew: true,
   },
+  'POST /v1/replicated-pool/add-checks': {},
+  'POST /v1/replicated-pool/upgrade-checks': {},
   'POST /v1/replicated-pool/repair-plan': { actions: ['drop a copy'], blocker: null, warning: 'a risk' },
   'POST /v1/replacement-plans': {
     volumes: [
@@ -126,6 +129,9 @@ function answerTo(route: string, input: Readonly<Record<string, unknown>>): unkn
   // Without changes, it only lists them.
   if (route.endsWith('/accepted-paths') && JSON.stringify(input['changes']) === '[]')
     return { changes: [{ path: '/srv/shop/data', now: '/etc' }], refusals: [] };
+  if (route.endsWith('/accepted-losses') && JSON.stringify(input['ids']) === '[]') return { losses: [] };
+  if (route.endsWith('/deleted-files') && JSON.stringify(input['files']) === '[]')
+    return { deleted: ['/srv/shop/.env'] };
   if (Object.hasOwn(ANSWERS, route)) return ANSWERS[route];
   hasActed = true;
   throw new Error(`the test does not answer ${route}`);
@@ -183,6 +189,14 @@ describe.each(STOPPING)('%s', (line, plan, inScript) => {
     expect([printed, hasActed]).toEqual([expect.stringContaining(plan), false]);
   });
 });
+
+it.for(['cluster ca --rotate', 'volume import db --rbd-image old'])(
+  '%s --dry-run asks the plugin',
+  async (line) => {
+    await run(`${line} --dry-run`);
+    expect([requests.at(-1), hasActed]).toEqual([expect.stringMatching(/^POST .*"isPreview":true/), false]);
+  },
+);
 
 it('--yes is not enough to delete all data of a cluster', async () => {
   await expect(run('cluster down --purge --yes')).rejects.toThrow('add --confirm c1');

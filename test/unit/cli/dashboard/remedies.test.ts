@@ -24,6 +24,7 @@ it.each([
   ['restart shop-web', 'web2'],
   ['openebs snapshot rm -p shop a'],
   ['openebs host rm web2'],
+  ['openebs project accept shop'],
   ['openebs snapshot rollback -p shop --at a --yes'],
   ['openebs project protect shop --keep /etc'],
   ['openebs project protect shop -o backup=none'],

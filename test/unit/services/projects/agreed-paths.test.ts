@@ -4,7 +4,7 @@ import { adminClientOf } from '../../../../src/admin/client.js';
 import { type CommandContext, Failure } from '../../../../src/cli/command.js';
 import { UntrustedLinkError } from '../../../../src/dataplane/user-files/open-path.js';
 import { isLinkInBackup } from '../../../../src/services/projects/agreed-paths.js';
-import { acceptPaths } from '../../../../src/services/projects/cli/accept.js';
+import { acceptChanges } from '../../../../src/services/projects/cli/accept.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { acceptPaths as acceptInPlugin } from '../../../../src/services/projects/inspection.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
@@ -107,10 +107,10 @@ it('notices a link that existed only while the file was read', async () => {
 
 it('accepts nothing if a link changes while the command asks', async () => {
   const { changes, disk } = await start();
-  const admin = adminClientOf(async ({ method, input }) =>
-    method === 'POST'
+  const admin = adminClientOf(async ({ input }) =>
+    'changes' in input
       ? { changes: await changes({ accepted: input['changes'] as PathChange[] }), refusals: [] }
-      : {},
+      : { losses: [] },
   );
   const printed: string[] = [];
   const accept = (answer: string, target: string) => {
@@ -123,7 +123,7 @@ it('accepts nothing if a link changes while the command asks', async () => {
       input: { isTerminal: true, readLine },
       printError: (text) => printed.push(text),
     });
-    return acceptPaths(stub({ names: ['wiki'], options: { yes: false } }), context);
+    return acceptChanges(stub({ names: ['wiki'], options: { yes: false } }), context);
   };
   disk.links.set(DATA, '/mnt/shown');
   await expect(accept('n', '/mnt/shown')).rejects.toBeInstanceOf(Failure);
@@ -174,12 +174,12 @@ it('says which link backups refuse, before and after it is accepted', async () =
       realPathOf: disk.realPathOf.bind(disk),
     }),
   });
-  const admin = adminClientOf(async ({ method, input }) =>
-    method === 'POST' ? acceptInPlugin(ctx, deps, 'wiki', input['changes'] as PathChange[]) : {},
+  const admin = adminClientOf(async ({ input }) =>
+    'changes' in input ? acceptInPlugin(ctx, deps, 'wiki', input['changes'] as PathChange[]) : { losses: [] },
   );
   const printed: string[] = [];
   const context = stub<CommandContext>({ admin, printError: (text) => printed.push(text) });
-  const accept = () => acceptPaths(stub({ names: ['wiki'], options: { yes: true } }), context);
+  const accept = () => acceptChanges(stub({ names: ['wiki'], options: { yes: true } }), context);
   await accept();
   expect(printed.filter((line) => line.includes('refuse'))).toEqual([
     expect.stringContaining(refusal.message),

@@ -9,6 +9,7 @@ testUntrustedFields({
   harmless: {
     crashLoops: 'node name containers',
     projectList:
-      'node id lineage since at reason service target key volume database composeKey kept excluded converted unconverted directory path agreed now update from to',
+      'node id lineage since at reason service target key volume database composeKey kept excluded converted unconverted directory path agreed now update from to ' +
+      'successor noticedAt acceptedLosses services',
   },
 });

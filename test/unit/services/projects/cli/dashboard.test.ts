@@ -86,6 +86,7 @@ it('says which data of a project has no undo', async () => {
     host: 'web2',
     snapshotSchedule: 'daily:3',
     placesWithoutUndo: ['/srv/photos'],
+    problems: [],
   };
   const admin = adminClientOf(() => Promise.resolve({ projects: [report] }));
   const part = await dashboard.readOverview!(admin, stub<Documents>({}));
@@ -93,4 +94,15 @@ it('says which data of a project has no undo', async () => {
     stub<VolumeMessage>({ status: {} }),
   ]);
   expect(notes.safeguards).toMatchObject({ Undo: { text: 'daily, without /srv/photos', tone: 'warn' } });
+});
+
+it('calls the undo failed for a project of another host, but not for its namesake', async () => {
+  const report = { name: 'shop', undoesUpdates: true, placesWithoutUndo: [], problems: [] };
+  const failed = { ...report, host: 'web2', problems: [{ code: 'update-without-snapshot' }] };
+  const projects = [{ ...report, host: 'web1' }, failed];
+  const admin = adminClientOf(() => Promise.resolve({ host: 'web1', projects }));
+  const part = await dashboard.readOverview!(admin, stub<Documents>({}));
+  expect(
+    projects.map((one) => part.notesOnApplication!({ ...one, kind: 'project' }, []).safeguards),
+  ).toMatchObject([{ Undo: { text: 'updates' } }, { Undo: { text: 'failed' } }]);
 });

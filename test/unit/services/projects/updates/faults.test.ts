@@ -1,5 +1,7 @@
 /** The snapshot of an update is true, or it says so: under delays, failures and crashes. */
 import { describe, expect, it, vi } from 'vitest';
+import { findFailedUpdate } from '../../../../../src/services/projects/health/failed-updates.js';
+import { describeFailedUpdate } from '../../../../../src/services/projects/health/finding.js';
 import { AppError } from '../../../../../src/errors.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import {
@@ -13,7 +15,10 @@ import { ctx } from '../../../../fakes/volume-host.js';
 import { untilTrue } from '../../../../support/eventually.js';
 
 const problemsOf = async (shop: UpdatedShop) =>
-  (await shop.service.problems.all(ctx)).map(({ what }) => what);
+  [
+    ...describeFailedUpdate('shop', await findFailedUpdate(shop.tracking.store, 'shop')),
+    ...(await shop.service.problems.all(ctx)),
+  ].map(({ what }) => what);
 const failFully = () => Promise.reject(new AppError('no_space', 'pool default is full'));
 
 /** Whatever waits for `passed` goes on after `open`. */
