@@ -290,7 +290,11 @@ describe('the rotation of the authority', () => {
 
   it('is only checked by a dry run', async () => {
     const preview = () =>
-      rotateAuthority(ctx, stub({ state, own: stub({ certificates: () => hosts[0]!.plugin }), clusterId: () => 'c1' }), { confirm: 'c1', isPreview: true });
+      rotateAuthority(
+        ctx,
+        stub({ state, own: stub({ certificates: () => hosts[0]!.plugin }), clusterId: () => 'c1' }),
+        { confirm: 'c1', isPreview: true },
+      );
     await preview();
     expect(await stepNow()).toBeNull();
     await state.transact(ctx, { if: [], then: [{ delete: keys.alive('b') }] });
