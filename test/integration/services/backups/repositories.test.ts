@@ -105,7 +105,7 @@ beforeEach(async () => {
       setup,
       allowed,
       events: stub(events),
-      summaries: stub({ known: () => [] }),
+      projects: stub({ owners: () => [] }),
     }),
   );
   const backups = stub<BackupService>({ retentionOf: () => new Map() });
