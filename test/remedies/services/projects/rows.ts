@@ -195,12 +195,12 @@ export const rows: Row[] = [
   },
   {
     code: 'volume-unused',
-    when: 'after a mistyped path',
+    when: 'after a volume was renamed in the Compose file',
     remedies: ['snapshot rollback -p shop --keep-data', 'project accept shop'],
     async make() {
-      const hosts = await startConverted();
-      hosts.disks.one.files.set('/srv/shop/data', '');
-      await composeUp(hosts, { mounts: ['shop_cache:/cache', '/srv/shop/dta:/data'] });
+      const hosts = await startShop();
+      await createProjectVolume(hosts, 'database');
+      await composeUp(hosts, { mounts: ['database:/data'] });
       return { hosts };
     },
   },
