@@ -94,6 +94,8 @@ const TRANSIENT_MOUNTS = /\/(\.zfs|propagated-mount)(\/|$)/;
 const MAX_ARCHIVE_BYTES = 2 ** 20;
 /** A small directory can have 2,000 files, and a write waits for the disk after each. */
 const DISK_MS = 120_000;
+/** One command uses a path dozens of times. A mount can begin to hang right after a probe in any case. */
+const PROBE_MS = 5000;
 
 /** The hung share of one container must stop no other project, and take only one thread. */
 function shareOf(file: string): string {
@@ -103,6 +105,8 @@ function shareOf(file: string): string {
 export class HostDisk implements UserDisk, UserArchives {
   readonly #deps: DiskDeps;
   readonly #finders: FindWritable[];
+  /** Path -> when the engine has reached it, by the monotonic clock. */
+  readonly #probed = new Map<string, number>();
 
   constructor(deps: DiskDeps) {
     this.#deps = deps;
@@ -267,13 +271,23 @@ export class HostDisk implements UserDisk, UserArchives {
     file: string,
     use: (rules: PathRules, advance: () => void) => Promise<T>,
   ): Promise<T> {
-    const { files, findRoot } = this.#deps;
-    // A mount that hangs would block a thread of the plugin, so the engine goes there first.
-    await files.kindOf(ctx, file);
-    const rules = { root: await findRoot(), writable: () => this.writablePaths(ctx), followsInside: true };
+    await this.#probe(ctx, file);
+    const rules = {
+      root: await this.#deps.findRoot(),
+      writable: () => this.writablePaths(ctx),
+      followsInside: true,
+    };
     return onDisk(file, (advance) => use(rules, advance), DISK_MS).catch((reason: unknown) => {
       throw AppError.from(reason, 'conflict', `cannot ${verb} ${file}`);
     });
+  }
+
+  /** A mount that hangs would block a thread of the plugin, so the engine goes there first. */
+  async #probe(ctx: Ctx, file: string): Promise<void> {
+    for (const [one, atMs] of this.#probed) if (performance.now() - atMs > PROBE_MS) this.#probed.delete(one);
+    if (this.#probed.has(file)) return;
+    await this.#deps.files.kindOf(ctx, file);
+    this.#probed.set(file, performance.now());
   }
 }
 

@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import { readdir, readlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Job, JobMount } from '../../../../../src/dataplane/jobs/jobs.js';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
 import { readFilesAndLinks, writeTar } from '../../../../../src/docker/tar.js';
@@ -336,4 +336,18 @@ describe('an archive for another host', () => {
     await expect(disk.unpack(ctx, CONFIG, writeTar(entries))).rejects.toMatchObject({ code });
     expect(contentOf(SECRET)).toBe('secret');
   });
+});
+
+it('lets the engine go to a path first, and again after a pause or a failure', async () => {
+  vi.useFakeTimers({ toFake: ['performance'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const kindOf = vi.fn(() => Promise.resolve('file' as const));
+  const findWritable = () => Promise.resolve([]);
+  disk = new HostDisk({ files: { kindOf }, findRoot: () => Promise.resolve(root), findWritable });
+  for (const file of ['/srv/wiki/.env', '/srv/wiki/.env', SECRET]) await read(file);
+  expect(kindOf).toHaveBeenCalledTimes(2);
+  vi.advanceTimersByTime(6000);
+  kindOf.mockRejectedValue(new Error('the share hangs'));
+  await expect(read(SECRET)).rejects.toThrow('hangs');
+  await expect(read(SECRET)).rejects.toThrow('hangs');
 });
