@@ -20,6 +20,9 @@ export interface ApplicationFacts {
   /** The last rehearsal that has succeeded. */
   readonly lastRehearsalAt?: string | null;
   readonly hasRehearsalFailed?: boolean;
+  /** The project that it is a copy of, and when that was made. Only its own host knows these. */
+  readonly copyOf?: string | null;
+  readonly copiedAt?: string | null;
   /** The name of a host. */
   readonly standby?: string | null;
   /** Null unless it has asked for failover. */

@@ -51,10 +51,13 @@ export function judgeApplications(
     const isDown = problems.some((problem) => problem.down.includes(known.name) && isAbout(problem, known));
     const host = nodes.find(({ id }) => id === node);
     const hostBlocker = blockerOfHost(host, known.host);
+    const facts = notes.reduce<ApplicationFacts>((all, note) => ({ ...all, ...note.facts }), {});
+    // Nothing can protect a copy.
+    const offers = facts.copyOf ? notes.filter((note) => note.facts?.copyOf) : notes;
     return {
       ...known,
       state: isDown ? 'down' : hostBlocker === null ? known.state : 'unknown',
-      ...notes.reduce<ApplicationFacts>((all, { facts }) => ({ ...all, ...facts }), {}),
+      ...facts,
       hasSafeguard: notes.some(({ hasSafeguard }) => hasSafeguard),
       blocker: hostBlocker ?? volumes.map(blockerOf).find(Boolean) ?? null,
       disabled: Object.fromEntries(notes.flatMap(({ disabled = {} }) => Object.entries(disabled))),
@@ -63,8 +66,8 @@ export function judgeApplications(
         ...(nodes.length > 1 && { [COPIES]: copiesOf(volumes, poolStatesOf(status)) }),
       },
       gaps: notes.flatMap(({ gaps = [] }) => gaps),
-      runs: notes.flatMap(({ runs = [] }) => runs),
-      commands: notes.flatMap(({ commands = [] }) => commands),
+      runs: offers.flatMap(({ runs = [] }) => runs),
+      commands: offers.flatMap(({ commands = [] }) => commands),
     };
   });
   return rows.toSorted(byName);
@@ -81,7 +84,8 @@ export function safeguardsOf(
 }
 
 /** For example `Nothing protects 2 of 3 applications: blog, wiki`. Empty if there is no such application. */
-export function describeUnprotected(applications: readonly ApplicationRow[]): string {
+export function describeUnprotected(all: readonly ApplicationRow[]): string {
+  const applications = all.filter(({ copyOf }) => !copyOf);
   const names = applications.filter(({ hasSafeguard }) => !hasSafeguard).map(({ name }) => name);
   if (names.length === 0) return '';
   return `Nothing protects ${String(names.length)} of ${count(applications.length, 'application')}: ${few(names)}`;

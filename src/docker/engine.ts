@@ -80,7 +80,12 @@ class HostEngine extends HttpDockerClient {
 
   /** Imports the image of the plugin's own containers if it is missing. */
   async ensureImage(ctx: Ctx): Promise<void> {
-    await this.#image.ensure(ctx);
+    await this.ownImageId(ctx);
+  }
+
+  /** Like `ensureImage`, and returns the ID. */
+  ownImageId(ctx: Ctx): Promise<string> {
+    return this.#image.ensure(ctx);
   }
 
   /** Whether the engine had that image at the last check. Answers from memory. */

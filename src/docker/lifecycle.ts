@@ -1,6 +1,7 @@
 /** Stops and starts containers as Compose does: in parallel, and in the order of their dependencies. */
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
+import { settleAll } from '../lib/concurrently.js';
 import { failPoint } from '../lib/fail-points.js';
 import { sleep } from '../lib/sleep.js';
 import { dependenciesOf, isRunning, type SavedContainer } from './saved-container.js';
@@ -80,13 +81,6 @@ async function untilHealthIsKnown(ctx: Ctx, engine: DockerClient, name: string):
     if (state?.Running !== true || state.Restarting || state.Health.Status !== 'starting') return;
     await sleep(HEALTH_POLL_MS, ctx.signal);
   }
-}
-
-/** Waits for all promises before it rejects, so that a cleanup step sees the final state. */
-async function settleAll(promises: Iterable<Promise<void>>): Promise<void> {
-  const results = await Promise.allSettled(promises);
-  const failure = results.find((result) => result.status === 'rejected');
-  if (failure) throw failure.reason;
 }
 
 /** Turns off the restart policies of the containers, so that a restarting engine leaves them stopped. */

@@ -18,3 +18,10 @@ export async function forEachConcurrently<T>(
   await Promise.all(Array.from({ length: atOnce }, worker));
   for (const failure of failures) throw failure;
 }
+
+/** Waits for all promises before it rejects, so that a cleanup step sees the final state. */
+export async function settleAll(promises: Iterable<Promise<void>>): Promise<void> {
+  const results = await Promise.allSettled(promises);
+  const failure = results.find((result) => result.status === 'rejected');
+  if (failure) throw failure.reason;
+}

@@ -39,3 +39,19 @@ export function withSortedFields(value: unknown): unknown {
   ]);
   return Object.fromEntries(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
+
+/** Returns the named fields of an object. */
+export function only<Value>(
+  object: Readonly<Record<string, Value>>,
+  fields: readonly string[],
+): Record<string, Value> {
+  return Object.fromEntries(Object.entries(object).filter(([name]) => fields.includes(name)));
+}
+
+/** Changes each text in a value, but not the names of fields. */
+export function mapTexts(value: unknown, change: (text: string) => string): unknown {
+  if (typeof value === 'string') return change(value);
+  if (Array.isArray(value)) return value.map((one) => mapTexts(one, change));
+  if (!isObject(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, one]) => [name, mapTexts(one, change)]));
+}

@@ -9,6 +9,7 @@ export async function loadServices(): Promise<Service[]> {
     import('./moves/index.js'),
     import('./imports/index.js'),
     import('./projects/index.js'),
+    import('./copies/index.js'),
     import('./backups/index.js'),
     import('./failover/index.js'),
     import('./replication/index.js'),

@@ -163,6 +163,8 @@ export const coveredByAll = ['config.json', 'package-lock.json', 'test/vitest.co
 export const coveredByNone = [
   'src/GLOSSARY.md',
   'src/GUARDS.md',
+  'src/STORED.md',
+  'src/THREATS.md',
   'src/README.md',
   'src/context.ts',
   'src/errors.ts',
@@ -432,6 +434,17 @@ export const parts: readonly Part[] = [
       'docs/protect.md',
     ],
     steps: [folder('protection')],
+  },
+  {
+    name: 'copies',
+    service: 'backups',
+    covers: [
+      'src/services/copies/',
+      'src/services/backups/projects/',
+      'plugin/roles/Ports.pm',
+      'docs/copies.md',
+    ],
+    steps: [folder('copies'), shortBench('project-clone')],
   },
   {
     name: 'release',

@@ -57,6 +57,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/project-snapshots': READ_ONLY,
     '/v1/project-problems': READ_ONLY,
     '/v1/project-reports': READ_ONLY,
+    '/v1/copies': READ_ONLY,
     '/v1/retirement': 'a part of "cluster leave"',
     '/v1/project-directories': 'finds the project for commands that need root',
     '/v1/project-hosts/:name': 'can ask all hosts',

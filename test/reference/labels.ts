@@ -16,6 +16,7 @@ export const LABELS: Readonly<Record<string, string>> = {
   'docker-volume-backup.stop-during-backup': 'Stop it for a backup',
   'docker-volume-backup.stop-during-backup-no-restart': 'The same, and leave it stopped',
   'openebs.host': 'Set by the plugin, in the lists of all hosts: its host',
+  'openebs.copy': 'Set on the containers of a [copy](copies.md): its ID',
   'openebs.role': "Set on the plugin's own containers: their purpose",
   'openebs.volume': "Set on the plugin's own containers: their volume",
 };

@@ -16,7 +16,12 @@ const accounts =
 export const postgresPrograms = '/usr/lib/postgresql/17/bin';
 
 /** Gives the host an image with the files of these packages, whose names have commas between them. */
-export async function importDebianImage(host: LabHost, name: string, packages: string): Promise<void> {
+export async function importDebianImage(
+  host: LabHost,
+  name: string,
+  packages: string,
+  suite = 'trixie',
+): Promise<void> {
   const folder = await cached(`${name}-image`, hashOf(packages, prune), async (unfinished) => {
     mkdirSync(unfinished, { recursive: true });
     const tar = join(unfinished, 'root.tar');
@@ -25,7 +30,7 @@ export async function importDebianImage(host: LabHost, name: string, packages: s
       [
         ...['--quiet', '--variant=extract', '--mode=root', `--include=${packages}`],
         ...['--aptopt=APT::Install-Recommends "false"', `--customize-hook=${prune}`],
-        ...['trixie', tar, 'deb http://deb.debian.org/debian trixie main'],
+        ...[suite, tar, `deb http://deb.debian.org/debian ${suite} main`],
       ],
       { timeoutMs: 600_000 },
     ).catch((reason: unknown) => {

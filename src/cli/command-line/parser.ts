@@ -69,7 +69,9 @@ export async function loadCommand(table: CommandTable, words: readonly string[])
 /** Translates the declaration of an option for commander. The result accepts any value. */
 export function toCommanderOption(field: string, option: Option<unknown>): commander.Option {
   const value = option.type === undefined ? '' : ' <value>';
-  return new commander.Option(formsOf(field, option) + value);
+  const translated = new commander.Option(formsOf(field, option) + value);
+  // Commander would take `--no-pull` for the opposite of an option `--pull`.
+  return Object.assign(translated, { negate: false });
 }
 
 /** The program, a group of commands such as `volume`, or a command, with everything below it. */

@@ -45,6 +45,8 @@ export const applicationJson = named<ApplicationRow>('application', {
   backupProblem: maybe(string),
   lastRehearsalAt: maybe(string),
   hasRehearsalFailed: maybe(boolean),
+  copyOf: maybe(string),
+  copiedAt: maybe(string),
   standby: maybe(string),
   failover: maybe(enumOf('ready', 'preparing', 'unready', 'down', 'stopped', 'starting', 'failed')),
 });

@@ -3,7 +3,8 @@ import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
-import { sysctlWriter } from './projects/rehearsal-network.js';
+import { copiesPlugin, sysctlWriter } from '../copies/front.js';
+import { backupCloneKind, cloneRoutes } from './projects/clones.js';
 import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
@@ -62,6 +63,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const catalog = createCatalog(ctx, deps);
     const lostBackups = new LostBackups(deps, catalog);
     const rehearsals = new Rehearsals(deps);
+    const cloneKind = backupCloneKind(deps);
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
@@ -76,7 +78,14 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         health: () => backupHealthOfAll(records),
         projectPlans: () => listPlans(deps, new Date()).projects,
       },
-      kinds: [...making.kinds, ...restores.kinds, projectRestores.kind, verifications.kind, rehearsals.kind],
+      kinds: [
+        ...making.kinds,
+        ...restores.kinds,
+        projectRestores.kind,
+        verifications.kind,
+        rehearsals.kind,
+        cloneKind,
+      ],
       routes: [
         ...backupRunRoutes(ctx, deps, making.service),
         ...repositoryRoutes({
@@ -89,6 +98,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...backupWatchRoutes(ctx, integrity, verifications, lostBackups),
         ...backupPlanRoutes(ctx, deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
+        ...cloneRoutes(ctx, deps, apiOf(copiesPlugin), cloneKind),
         ...projectRoutes,
       ],
       schedules: [new ProofSchedules(deps, verifications, rehearsals), making.schedules, lostBackups],

@@ -4,6 +4,7 @@ import type { ProjectDeps } from './deps.js';
 import { observeObjects, observeProject } from './observation.js';
 import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
 import type { ProjectService } from './snapshots/project-service.js';
+import { readSnapshot } from './snapshots/reading.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
 import { packComposeFiles } from './sending/compose-files.js';
@@ -68,6 +69,7 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     },
 
     snapshot: (ctx, request) => requests.snapshot(ctx, request),
+    readSnapshot: (ctx, name, snapshot) => readSnapshot(ctx, deps, name, snapshot),
 
     changeOf: (ctx, name) => changeOf(ctx, deps, name),
     cancelChanges: (ctx, name, host) => cancelChanges(ctx, deps, name, host),
@@ -75,6 +77,7 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
 
     extend(extension) {
       reports.extensions.push(extension);
+      if (extension.isCopy) deps.definitions.isCopy = extension.isCopy;
       if (extension.onRecord) tracker.onRecord(extension.onRecord);
       if (extension.lockingKind) requests.locks.include(extension.lockingKind);
       if (extension.networkBlockers) preflight.include(extension.networkBlockers);

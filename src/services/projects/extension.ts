@@ -19,6 +19,8 @@ export interface ProjectExtension {
   rejectIfUnable?(project: ProjectRecord): Promise<void>;
   /** Begins the backup with which `project protect` ends, unless the project needs none now. */
   readonly beginFirstBackup?: (ctx: Ctx, project: string, parent: Parent) => Promise<OperationRecord | null>;
+  /** True if a project of this host is a copy of another one. */
+  readonly isCopy?: (project: string) => Promise<boolean>;
   /** True if a schedule of this openebs volume keeps its data. */
   keepsVolume?(name: string): boolean;
   /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */

@@ -12,7 +12,7 @@ export {
   type ProjectObjects,
   type SavedVolume,
 } from './model/definition.js';
-export { type Deployment, deploymentShape } from './model/deployment.js';
+export { type Deployment, deploymentShape, type Service } from './model/deployment.js';
 export { isProjectName, parseProjectName } from './model/name.js';
 export { type Place, placeShape } from './model/place.js';
 export type { Project } from './model/project.js';
@@ -28,6 +28,7 @@ export { inDirectory } from './model/state.js';
 export { aboutPlace, describePlace, gapOf, isBackedUpInPlace, mountPathOf } from './places/place.js';
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';
+export { MAX_DIRECTORY_BYTES } from './places/small-directories.js';
 export { isForProject } from './project-locks.js';
 export { PROJECT_UNPROTECT } from './protection/unprotect-kind.js';
 export { hasFixedAddress } from './sending/subnets.js';

@@ -77,6 +77,7 @@ export class ProjectLocks {
    */
   run<Result>(ctx: Ctx, project: string, change: () => Promise<Result>): Promise<Result> {
     return this.#mutex.run(parseProjectName(project), ctx.signal, async () => {
+      await this.#deps.definitions.rejectIfCopy(project);
       const running = await this.running(ctx, project);
       if (running) await this.#awaitRelease(ctx, running);
       await settleUnfinished(ctx, this.#deps, project);

@@ -13,6 +13,7 @@ import type { PreflightResult } from './preflight/result.js';
 import type { BegunSnapshot, ProjectSnapshotRequest } from './project-requests.js';
 import type { ComposeFiles } from './sending/compose-files.js';
 import type { Shipment } from './sending/shipment.js';
+import type { SnapshotContents } from './snapshots/reading.js';
 import type { InspectOptions } from './tracker.js';
 
 export interface InspectRequest extends InspectOptions {
@@ -77,6 +78,8 @@ export interface Projects {
 
   /** Begins an operation. No service can begin a rollback: only a user can. */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
+  /** @throws `not_found` */
+  readSnapshot(ctx: Ctx, name: string, snapshot: string): Promise<SnapshotContents>;
 
   /** Returns the operation of this host that is replacing the containers of the project, if any. */
   changeOf(ctx: Ctx, name: string): Promise<'move' | 'rollback' | null>;

@@ -277,6 +277,7 @@ export class ProjectTracker {
   async #inspect(ctx: Ctx, name: string, options: InspectOptions): Promise<Project | null> {
     const { definitions, engine, node } = this.#deps;
     const { isNamed = false, isPreview = false } = options;
+    if (isNamed) await definitions.rejectIfCopy(name);
     const stored = await this.#readState(name);
     const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, name));
     const definition = isFollowed || isNamed ? await definitions.capture(ctx, name) : null;

@@ -8,7 +8,7 @@ import { startLabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { blockOf } from '../../support/pages.js';
 
-it('installs, protects a project, undoes an update, rehearses a restore and starts the dashboard', async ({
+it('installs, protects a project, undoes an update, tries one, rehearses a restore and starts the dashboard', async ({
   skip,
 }) => {
   if (whyNoConda !== null) skip(whyNoConda);
@@ -36,6 +36,9 @@ it('installs, protects a project, undoes an update, rehearses a restore and star
   );
   expect(await shop.run('docker compose exec web cat /data/orders')).toBe('tea');
   expect(shop.read('compose.yaml')).toContain('nginx:1.27');
+  await shop.run(blockOf('tutorial', 'project update').replace('update shop', '$& --yes --no-pull'));
+  expect(await shop.run("docker compose exec web sh -c 'echo $VERSION'")).toBe('1.28');
+  await shop.run(`set -e; ${blockOf('tutorial', 'project clone').replace('rm staging', '$& --yes')}`);
   await shop.run(blockOf('tutorial', 'backup verify'));
   expect(await shop.run('docker openebs project inspect shop')).toContain('it ran again');
   expect((await startDashboard(host)).origin).toContain('127.0.0.1');

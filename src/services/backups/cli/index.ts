@@ -1,5 +1,6 @@
 import type { CliExtension } from '../../../cli/extension.js';
 import { backupCommands } from './commands/all.js';
+import { cloneWithBackups } from './commands/clone.js';
 import { createFilesApi } from './dashboard/files.js';
 import { dashboard, remedyKinds } from './dashboard/part.js';
 import { status } from '../status.js';
@@ -9,6 +10,7 @@ import { eventNames } from '../event-names.js';
 
 export const cli: CliExtension = {
   commands: backupCommands,
+  replacements: [cloneWithBackups],
   groups: { backup: 'Manage backups and their repositories' },
   changeableOptions: ['backup', 'backup-repo', 'backup-verify'],
   eventNames,

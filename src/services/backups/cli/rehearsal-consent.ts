@@ -1,6 +1,6 @@
 /**
- * Asks the user before a rehearsal starts containers that only a backup describes. Anybody with the
- * repository's password can forge them.
+ * Asks the user before a rehearsal or a clone starts containers that only a backup describes. Anybody with
+ * the repository's password can forge them.
  */
 import { type CommandContext, printLines } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
@@ -23,7 +23,7 @@ export async function confirmContainers(
   { project, yes }: ConsentOptions,
 ): Promise<void> {
   printLines(context, [
-    `This host does not have project ${project}, so the containers come from its backup of ${plain(time)}:`,
+    `These containers of project ${project} come from its backup of ${plain(time)}, and this host does not have them:`,
     ...containers.flatMap((container) => linesOf(container, { hidesValues: yes })),
     ...Object.entries(copies).map(([copy, sources]) => `${copy} is the backup of ${escaped(sources)}`),
   ]);

@@ -1,42 +1,17 @@
-/**
- * Turns the containers of a project into copies that can reach nothing, and that nothing reaches. Pure.
- *
- * INVARIANT: a copy gets only the fields that this file and restrictions.ts name. Docker gains new ways out
- * of a container with each version.
- */
+/** Turns the containers of a project into those of a rehearsal, by the rules for all copies. Pure. */
 import path from 'node:path';
 import { DEPENDS_ON_LABEL } from '../../../docker/container-labels.js';
-import { mountsOf, serviceOf, usedContainersOf } from '../../../docker/container-spec.js';
+import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
-import { asObject, type JsonObject } from '../../../lib/json.js';
+import type { JsonObject } from '../../../lib/json.js';
 import { isWithin } from '../../../lib/paths.js';
+import { aliasesOf, confined, networkOwnerOf, NO_OUTER_DNS } from '../../copies/front.js';
 import { hasNoData } from '../../projects/front.js';
 import type { Copy } from './copies.js';
-import { only, restrictionsOf } from './restrictions.js';
 
 /** Each container and the network of a rehearsal have the ID of its operation in this label. */
 export const REHEARSAL_LABEL = 'openebs.rehearsal';
-
-const OF_PROCESS = [
-  'Cmd',
-  'Domainname',
-  'Entrypoint',
-  'Env',
-  'Healthcheck',
-  'Hostname',
-  'OpenStdin',
-  'StopSignal',
-  'Tty',
-  'User',
-  'WorkingDir',
-];
-/** These keep the rehearsal out of the registrator, Traefik and Watchtower, whatever its image says. */
-const UNLISTED = {
-  SERVICE_IGNORE: 'true',
-  'traefik.enable': 'false',
-  'com.centurylinklabs.watchtower.enable': 'false',
-};
 
 /** The surroundings of one rehearsal. */
 export interface Confinement {
@@ -56,39 +31,25 @@ function nameInRehearsal({ operation }: Confinement, { name }: SavedContainer): 
   return `${networkNameOf(operation)}-${name.replaceAll(/[^\w.-]/g, '-')}`;
 }
 
-/**
- * Returns the container whose network this one shares; null if it has its own, undefined if that one is
- * missing.
- */
-export function networkOwnerOf(
-  { spec }: SavedContainer,
-  all: readonly SavedContainer[],
-): SavedContainer | null | undefined {
-  const [key] = usedContainersOf({ HostConfig: { NetworkMode: spec.HostConfig?.NetworkMode } });
-  return key === undefined ? null : all.find(({ id, name }) => [id, name].includes(key));
-}
-
 /** Returns the request that creates the copy of a container. */
 export function confinedSpec(confinement: Confinement, container: SavedContainer): ContainerSpec {
-  const { image, spec } = container;
+  const { spec } = container;
+  const copy = confined(container);
   const network = networkNameOf(confinement.operation);
   const NetworkMode = networkModeOf(confinement, container);
   const isConnected = NetworkMode === network;
   return {
-    ...only(spec, OF_PROCESS),
-    Image: image.id,
-    Labels: { ...UNLISTED, [REHEARSAL_LABEL]: confinement.operation },
+    ...copy,
+    Labels: { ...copy.Labels, [REHEARSAL_LABEL]: confinement.operation },
     StopTimeout: 1,
     HostConfig: {
-      ...restrictionsOf(spec.HostConfig ?? {}),
+      ...copy.HostConfig,
       Binds: bindsOf(confinement, spec),
-      Mounts: [...emptyMountsOf(confinement, spec), ...tmpfsMountsOf(spec), ...imageMountsOf(container)],
+      Mounts: [...emptyMountsOf(confinement, spec), ...(copy.HostConfig?.Mounts ?? [])],
       NetworkMode,
-      // Engines before version 26 forward the queries of an internal network to the host's servers.
-      ...(isConnected && { Dns: ['127.0.0.1'] }),
+      ...(isConnected && { Dns: NO_OUTER_DNS }),
       // Many applications exit until their database answers.
       RestartPolicy: { Name: 'on-failure' },
-      LogConfig: { Type: 'json-file', Config: { 'max-size': '1m' } },
     },
     ...(isConnected && {
       NetworkingConfig: { EndpointsConfig: { [network]: { Aliases: aliasesOf(container) } } },
@@ -109,13 +70,6 @@ function networkModeOf(confinement: Confinement, container: SavedContainer): str
   const owner = networkOwnerOf(container, confinement.containers);
   if (owner) return `container:${nameInRehearsal(confinement, owner)}`;
   return container.spec.HostConfig?.NetworkMode === 'none' ? 'none' : networkNameOf(confinement.operation);
-}
-
-function aliasesOf({ name, spec }: SavedContainer): string[] {
-  const aliases = Object.values(spec.NetworkingConfig?.EndpointsConfig ?? {}).flatMap(
-    ({ Aliases }) => Aliases ?? [],
-  );
-  return [...new Set([serviceOf(spec), name, ...aliases])].filter((alias) => alias !== '');
 }
 
 function copyOf({ copies }: Confinement, source: string): Copy | undefined {
@@ -143,25 +97,5 @@ function emptyMountsOf(confinement: Confinement, spec: ContainerSpec): JsonObjec
       Type: 'tmpfs',
       Target: target,
       ReadOnly: isReadOnly && !hasMountBelow(target),
-    }));
-}
-
-function imageMountsOf({ mountedImages = [], spec }: SavedContainer): JsonObject[] {
-  return (spec.HostConfig?.Mounts ?? []).flatMap(({ ImageOptions, Source, Target, Type }) => {
-    const image = mountedImages.find(({ reference }) => reference === Source);
-    if (Type !== 'image' || image === undefined) return [];
-    const options = only(asObject(ImageOptions), ['Subpath']);
-    return { Type, Source: image.id, Target, ReadOnly: true, ImageOptions: options };
-  });
-}
-
-function tmpfsMountsOf({ HostConfig }: ContainerSpec): JsonObject[] {
-  return (HostConfig?.Mounts ?? [])
-    .filter(({ Type }) => Type === 'tmpfs')
-    .map(({ ReadOnly, Target, TmpfsOptions }) => ({
-      Type: 'tmpfs',
-      Target,
-      ReadOnly,
-      TmpfsOptions: only(asObject(TmpfsOptions), ['Mode', 'SizeBytes']),
     }));
 }

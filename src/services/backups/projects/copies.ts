@@ -1,5 +1,5 @@
 /**
- * The copies that the containers of a rehearsal mount, and how they get into its temporary volume.
+ * The data that the containers of a rehearsal or a clone mount, and how it gets into their one volume.
  *
  * INVARIANTS
  * - The plugin names each copy by a number. No name from a backup is a part of a path that the engine gets.
@@ -15,10 +15,11 @@ import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
-import type { HoldEntry } from '../../../operations/populating/populator.js';
+import type { HoldEntry, Population } from '../../../operations/populating/populator.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
 import { type Repository, twiceIfDamaged } from '../restic/restic.js';
+import { withinHalfOfPool } from '../watch/verification-space.js';
 
 /** A file or a directory in the temporary volume. */
 export interface Copy {
@@ -60,13 +61,56 @@ export function definedCopiesOf(sources: readonly string[], saved: readonly Save
     .filter(({ files }) => files.length > 0);
 }
 
-/** Asks for the copies of one rehearsal. */
-export interface CopyRequest extends Copies {
+/** Asks for the new volume of one rehearsal or clone. */
+export interface RestoreCopiesRequest extends Copies {
   readonly operation: Pick<RunningOperation<unknown>, 'id' | 'reportProgress'>;
   readonly repository: Repository;
-  /** The path of the temporary volume on the host. */
+  readonly population: Population;
+  readonly pool: string;
+}
+
+interface CopyRequest extends RestoreCopiesRequest {
+  /** The path of the volume on the host. */
   readonly top: string;
   readonly hold: HoldEntry;
+}
+
+const BLOCK_BYTES = 4096;
+/** The volume is thin, so this room for the applications costs nothing. */
+const SPARE_BYTES = 2 * 2 ** 30;
+
+/** An estimate of the space that the copies take. */
+export function bytesOf({ restored }: Copies): number {
+  return restored.reduce((sum, { backup }) => sum + backup.sizeBytes + backup.fileCount * BLOCK_BYTES, 0);
+}
+
+/**
+ * Creates the volume, and writes the copies into it. The caller then completes or abandons the volume.
+ * @param use runs while the volume is still mounted at `top`
+ * @throws `no_space`; `conflict` if the backup of a single file has something else; RepositoryError
+ */
+export async function restoreCopies(
+  ctx: Ctx,
+  deps: BackupDeps,
+  request: RestoreCopiesRequest,
+  use?: (ctx: Ctx, top: string) => Promise<void>,
+): Promise<void> {
+  const { node, pools, populator, records } = deps;
+  const { pool, population } = request;
+  const bytes = bytesOf(request);
+  const size = `${String(Math.ceil((2 * bytes + SPARE_BYTES) / 2 ** 30))}G`;
+  const options = { size, fs: 'xfs', provision: 'thin', backup: 'none', snapshots: 'none', pool };
+  await withinHalfOfPool(
+    ctx,
+    { pool: pools.of(pool), host: records.nodeName(node), bytes },
+    async (guarded) => {
+      await populator.create(guarded, population, { options });
+      await populator.write(guarded, population, async (top, hold) => {
+        await writeCopies(guarded, deps, { ...request, top, hold });
+        await use?.(guarded, top);
+      });
+    },
+  );
 }
 
 /**
@@ -85,8 +129,7 @@ const TAKE_FILES = `
     [ -f "$name" ] || { echo 'the backup of a single file has no regular file' >&2; exit 1; }
   done`;
 
-/** @throws `conflict` if the backup of a single file has something else; RepositoryError */
-export async function writeCopies(ctx: Ctx, deps: BackupDeps, request: CopyRequest): Promise<void> {
+async function writeCopies(ctx: Ctx, deps: BackupDeps, request: CopyRequest): Promise<void> {
   const { defined, hold, operation, repository, restored, top } = request;
   const run = (script: string, names: readonly string[], files: Job['files'] = []) =>
     runScript(ctx, deps, {

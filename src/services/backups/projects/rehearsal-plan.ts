@@ -1,9 +1,9 @@
 /**
- * Decides what a rehearsal restores, and which containers it starts. It changes nothing but the stored
- * definition, which it brings up to date.
+ * Decides what a copy from a backup restores, and which containers it starts. It changes nothing but the
+ * stored definition, which it brings up to date.
  *
- * INVARIANT: if this host has the project, its own definition has the containers, their mounts and their
- * read-only files. The backup then supplies only data.
+ * INVARIANT: with `own`, the definition of this host has the containers, their mounts and their read-only
+ * files. The backup then supplies only data.
  */
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
@@ -13,6 +13,7 @@ import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
+import { blockerOf, hasOwnProfile, networkOwnerOf } from '../../copies/front.js';
 import {
   isBackedUpInPlace,
   mountPathOf,
@@ -25,11 +26,16 @@ import type { BackupDeps } from '../deps.js';
 import type { Backup, ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf } from '../making/projects.js';
 import type { Repository } from '../restic/restic.js';
-import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../restore/choice.js';
+import {
+  chooseBackups,
+  type ChosenBackups,
+  type Selection,
+  withoutForeignProjects,
+} from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
-import { confinedSpec, networkOwnerOf } from './confinement.js';
+import { confinedSpec } from './confinement.js';
 import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
-import { hasOwnProfile, blockerOf } from './restrictions.js';
+import { knownSummary } from './summaries.js';
 
 /** All that a rehearsal writes and runs. It contains secrets. */
 export interface RehearsalPlan extends Copies {
@@ -46,6 +52,21 @@ export interface PlanRequest {
   readonly repository: Repository;
   /** What `findOwnProject` has returned, with its secrets. */
   readonly own: Project | null;
+  /** By default the last backup. */
+  readonly point?: Pick<Selection, 'atMs' | 'ids'>;
+}
+
+/** Any host can write the summary with the name, and change the URL at any time. So each use checks it. */
+export async function findRepository(
+  ctx: Ctx,
+  { allowed, projects, node, records, repositories, summaries }: BackupDeps,
+  { project, repository: name }: { readonly project: string; readonly repository?: string | undefined },
+): Promise<Repository> {
+  const state = await projects.findState(project);
+  const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
+  const repository = await repositories.get(ctx, name ?? last?.repository);
+  await allowed.rejectForHostFiles(records.nodeName(node), repository);
+  return repository;
 }
 
 /** Returns null unless this host has a definition of the project with containers. */
@@ -99,7 +120,7 @@ export async function planRehearsal(
 async function chooseLastBackups(
   ctx: Ctx,
   { projects, records, restic }: BackupDeps,
-  { project, repository }: PlanRequest,
+  { point, project, repository }: PlanRequest,
 ): Promise<ChosenBackups> {
   const state = await projects.findState(project);
   const presentOf = (name: string) => {
@@ -112,7 +133,7 @@ async function chooseLastBackups(
   );
   return chooseBackups(
     { repository: repository.name, backups, nowMs: Date.now(), presentOf },
-    { project, ids: [] },
+    { project, ids: [], ...point },
   );
 }
 
@@ -189,8 +210,9 @@ async function chooseContainers(
       mountPaths.some((one) => one !== source && isWithin(source, one)),
     );
     if (blocker !== null) skip(container, blocker);
-    else if (link) skip(container, `it mounts ${link.source}, and a rehearsal follows no link of a backup`);
-    else if (part) skip(container, `it mounts ${part.source}, and a rehearsal mounts only whole volumes`);
+    else if (link) skip(container, `it mounts ${link.source}, and a copy follows no link of a backup`);
+    else if (part)
+      skip(container, `it mounts ${part.source}, and a copy of a backup mounts only whole volumes`);
     else if (!isOwn && hasOwnProfile(container.spec))
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
     else if (networkOwnerOf(container, containers) === undefined)

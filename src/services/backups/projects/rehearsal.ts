@@ -1,7 +1,6 @@
 /**
- * The operation that proves the backup of a project. It restores all of it from the repository into one
- * temporary volume, starts confined containers on that, waits for their health checks, and removes
- * everything.
+ * The operation that proves the backup of a project: a clone from a backup (clones.ts) that is checked and
+ * removed. A schedule has no Compose, so it starts the containers itself.
  *
  * INVARIANTS
  * - It changes nothing of the real project, and pulls no image.
@@ -27,20 +26,20 @@ import { mayAbandonLater, type Population } from '../../../operations/populating
 import { isProjectName, parseProjectName } from '../../projects/front.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf } from '../summary.js';
-import { withinHalfOfPool } from '../watch/verification-space.js';
 import type { BackupDeps } from '../deps.js';
 import { type Confinement, confinedSpec, forStart, REHEARSAL_LABEL } from './confinement.js';
-import { writeCopies } from './copies.js';
+import { bytesOf, restoreCopies } from './copies.js';
 import { createNetwork } from './rehearsal-network.js';
 import {
   digestOf,
   findOwnProject,
+  findRepository,
   planRehearsal,
   previewOf,
   type RehearsalPlan,
   type RehearsalPreview,
 } from './rehearsal-plan.js';
-import { changeSummary, knownSummary, type ProjectBackupSummary } from './summaries.js';
+import { changeSummary, type ProjectBackupSummary } from './summaries.js';
 
 export interface RehearsalRequest {
   readonly project: string;
@@ -80,9 +79,6 @@ type Running = RunningOperation<Parameters, Checkpoint>;
 const HEALTH_MS = 15 * 60_000;
 /** Their names must fit into a record. */
 const MAX_SKIPPED = 50;
-const BLOCK_BYTES = 4096;
-/** The temporary volume is thin, so this room for the applications costs nothing. */
-const SPARE_BYTES = 2 * 2 ** 30;
 const RETRY = { on: mayAbandonLater };
 
 export class Rehearsals {
@@ -120,7 +116,7 @@ export class Rehearsals {
     const deps = this.#deps;
     const project = parseProjectName(request.project);
     if (await findOwnProject(ctx, deps, project)) return null;
-    const repository = await this.#repositoryOf(ctx, request);
+    const repository = await findRepository(ctx, this.#deps, request);
     return previewOf(ctx, deps, await planRehearsal(ctx, deps, { project, repository, own: null }));
   }
 
@@ -137,7 +133,7 @@ export class Rehearsals {
       (one) => one.node === node && one.parameters.project === project,
     );
     if (running) return running;
-    const { name: repository } = await this.#repositoryOf(ctx, request);
+    const { name: repository } = await findRepository(ctx, this.#deps, request);
     await populator.chooseHost(ctx, `rehearse-${project}`, {
       size: '16M',
       fs: 'ext4',
@@ -151,16 +147,6 @@ export class Rehearsals {
       node,
       parameters: { project, repository, pool, confirmed },
     });
-  }
-
-  /** Any host can write the summary with the name, and change the URL at any time. So each use checks it. */
-  async #repositoryOf(ctx: Ctx, { project, repository: name }: RehearsalRequest): Promise<Repository> {
-    const { allowed, projects, node, records, repositories, summaries } = this.#deps;
-    const state = await projects.findState(project);
-    const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
-    const repository = await repositories.get(ctx, name ?? last?.repository);
-    await allowed.rejectForHostFiles(records.nodeName(node), repository);
-    return repository;
   }
 
   async #plan(ctx: Ctx, { confirmed, project }: Parameters, repository: Repository): Promise<RehearsalPlan> {
@@ -180,42 +166,33 @@ export class Rehearsals {
   }
 
   async #rehearse(ctx: Ctx, operation: Running): Promise<void> {
-    const { node, pools, populator, records } = this.#deps;
-    const { pool } = operation.parameters;
     await this.#cleanUp(ctx, operation);
     const begun = performance.now();
-    const repository = await this.#repositoryOf(ctx, operation.parameters);
+    const repository = await findRepository(ctx, this.#deps, operation.parameters);
     const plan = await this.#plan(ctx, operation.parameters, repository);
-    const bytes = plan.restored.reduce(
-      (sum, { backup }) => sum + backup.sizeBytes + backup.fileCount * BLOCK_BYTES,
-      0,
-    );
-    const size = `${String(Math.ceil((2 * bytes + SPARE_BYTES) / 2 ** 30))}G`;
-    const options = { size, fs: 'xfs', provision: 'thin', backup: 'none', snapshots: 'none', pool };
-    await withinHalfOfPool(
-      ctx,
-      { pool: pools.of(pool), host: records.nodeName(node), bytes },
-      async (guarded) => {
-        await populator.create(guarded, populationOf(operation), { options });
-        await populator.write(guarded, populationOf(operation), async (top, hold) => {
-          await writeCopies(guarded, this.#deps, { ...plan, operation, repository, top, hold });
-          const restored = performance.now();
-          try {
-            const services = await this.#start(guarded, operation, plan, top);
-            const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
-            const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
-            await operation.saveCheckpoint(guarded, {
-              seconds,
-              proven: provenBy(plan),
-              results: [what, ...services].slice(0, MAX_RESULTS),
-            });
-          } finally {
-            // The volume cannot be unmounted before.
-            await this.#removeContainers({ ...ctx, signal: new AbortController().signal }, operation);
-          }
+    const request = {
+      ...plan,
+      operation,
+      repository,
+      population: populationOf(operation),
+      pool: operation.parameters.pool,
+    };
+    await restoreCopies(ctx, this.#deps, request, async (guarded, top) => {
+      const restored = performance.now();
+      try {
+        const services = await this.#start(guarded, operation, plan, top);
+        const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
+        const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytesOf(plan))}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
+        await operation.saveCheckpoint(guarded, {
+          seconds,
+          proven: provenBy(plan),
+          results: [what, ...services].slice(0, MAX_RESULTS),
         });
-      },
-    );
+      } finally {
+        // The volume cannot be unmounted before.
+        await this.#removeContainers({ ...ctx, signal: new AbortController().signal }, operation);
+      }
+    });
   }
 
   /** Returns what users should know about the services. */

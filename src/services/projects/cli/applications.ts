@@ -31,7 +31,7 @@ export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJso
     );
   const titles = safeguardsOf(services, all).filter((title) => title !== COPIES);
   const columns: Column[] = [
-    { head: 'PROJECT', textOf: ({ kind, name }) => (kind === 'project' ? name : `${name} (container)`) },
+    { head: 'PROJECT', textOf: titleOf },
     { head: 'STATE', textOf: ({ state }) => state },
     ...titles.filter((title) => title !== STANDBY).map(columnOf),
     ...(status.nodes.nodes.length > 1 ? [{ head: 'HOST', textOf: ({ host }: ApplicationRow) => host }] : []),
@@ -48,6 +48,11 @@ export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJso
     options,
   );
 };
+
+function titleOf({ copiedAt, copyOf, kind, name }: ApplicationRow): string {
+  if (copyOf && copiedAt) return `${name} (copy of ${copyOf}, ${timeSince(copiedAt)} old)`;
+  return kind === 'project' ? name : `${name} (container)`;
+}
 
 function columnOf(title: string): Column {
   return { head: title.toUpperCase(), textOf: ({ safeguards }) => describeCell(safeguards[title]) };

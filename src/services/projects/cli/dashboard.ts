@@ -225,6 +225,7 @@ function wayBackTo(
     runs: [
       ...(hasData ? [{ label: 'Roll back', subject: project, query }] : []),
       { label: 'Roll back, but keep the data', subject: project, query: { ...query, keepData: 'true' } },
+      ...(hasData ? [{ label: 'Open a copy', subject: project, query: { ...query, command: 'clone' } }] : []),
     ],
   };
 }

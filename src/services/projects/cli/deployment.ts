@@ -57,7 +57,8 @@ async function readModel(project: ComposeProject): Promise<JsonObject> {
   return asObject(parseJson(text ?? ''));
 }
 
-async function servicesOf(project: ComposeProject, model: JsonObject): Promise<Service[] | null> {
+/** Returns null if Compose cannot compute their hashes. */
+export async function servicesOf(project: ComposeProject, model: JsonObject): Promise<Service[] | null> {
   if (!('services' in model)) return null;
   // Compose 2 cannot read its own output for a provider. Dependencies are no part of a hash.
   const services = Object.entries(asObject(model['services']))

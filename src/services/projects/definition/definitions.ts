@@ -18,6 +18,7 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import { imagesUsedBy, type SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { isWithin } from '../../../lib/paths.js';
 import type { Core } from '../../core.js';
@@ -55,6 +56,8 @@ export type BeforeNewContainers = (ctx: Ctx, stored: Definition, next: Definitio
 
 export class Definitions {
   readonly creations: Creations;
+  /** A copy of a project gets no definition. So nothing follows, protects or moves it. */
+  isCopy: (project: string) => Promise<boolean> = () => Promise.resolve(false);
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
   readonly #replicas = new RemovedReplicas();
@@ -88,10 +91,11 @@ export class Definitions {
 
   /**
    * Brings the stored definition up to date, and returns it. Null if this host has never had a container of
-   * the project.
+   * the project, and for a copy.
    */
   capture(ctx: Ctx, project: string): Promise<Definition | null> {
     return this.#locks.run(project, ctx.signal, async () => {
+      if (await this.isCopy(project)) return null;
       let stored = await this.#deps.store.findDefinition(project);
       const declared = (stored?.volumes ?? []).map(({ name }) => name);
       const observe = async () => {
@@ -114,6 +118,13 @@ export class Definitions {
     await this.#deps.store.saveDefinition(whole);
     this.#replicas.note(stored, whole);
     return whole;
+  }
+
+  /** @throws `conflict` */
+  async rejectIfCopy(project: string): Promise<void> {
+    if (!(await this.isCopy(project))) return;
+    const text = `project ${project} is a copy, which gets no snapshots, backups or copies of its own: name its original, which "docker openebs project ls" shows`;
+    throw new AppError('conflict', text);
   }
 
   async #catchUp(

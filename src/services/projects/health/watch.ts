@@ -140,7 +140,8 @@ export class HealthWatch {
       .known()
       .find((one) => one.node === node && one.name === name)?.containers;
     const failed = (known ?? []).map((one): FailedContainer => ({ name: one, fault: 'keeps restarting' }));
-    const members = this.#protected.has(name) ? [] : await this.#membersOf(ctx, name);
+    const isIgnored = this.#protected.has(name) || (await this.#deps.definitions.isCopy(name));
+    const members = isIgnored ? [] : await this.#membersOf(ctx, name);
     const containers = (await this.#judgeAll(ctx, members, failed))
       .filter(([, verdict]) => verdict !== 'undecided' && verdict?.fault === 'keeps restarting')
       .map(([container]) => container)

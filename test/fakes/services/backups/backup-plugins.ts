@@ -2,9 +2,10 @@
 import { basename } from 'node:path';
 import { vi } from 'vitest';
 import { plugin as backups } from '../../../../src/services/backups/plugin.js';
-import * as rehearsalNetwork from '../../../../src/services/backups/projects/rehearsal-network.js';
+import * as copyNetwork from '../../../../src/services/copies/isolation/network.js';
 import * as resticBuild from '../../../../src/services/backups/restic/build.js';
 import type { BackupRequest } from '../../../../src/services/backups/restic/restic.js';
+import { plugin as copies } from '../../../../src/services/copies/plugin.js';
 import type { ServicePlugin } from '../../../../src/services/service.js';
 import { PluginCluster } from '../../plugin-cluster.js';
 import { fakeRepository, FakeRestic } from './restic.js';
@@ -31,12 +32,12 @@ export class BackupPlugins extends PluginCluster {
         scanHostKeys: () => Promise.resolve(undefined),
       },
     });
-    vi.spyOn(rehearsalNetwork, 'sysctlWriter').mockReturnValue(() => Promise.resolve());
+    vi.spyOn(copyNetwork, 'sysctlWriter').mockReturnValue(() => Promise.resolve());
     return cluster.openPlugins();
   }
 
   protected override plugins(): ServicePlugin[] {
-    return [...super.plugins(), backups];
+    return [...super.plugins(), copies, backups];
   }
 
   /** The job of restic mounts the snapshot of a volume. */

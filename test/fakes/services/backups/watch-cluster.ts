@@ -18,6 +18,8 @@ import {
   type SavedPlace,
   VOLUME_FILE,
 } from '../../../../src/services/backups/format.js';
+import { backupCloneKind } from '../../../../src/services/backups/projects/clones.js';
+import { digestOf, planRehearsal } from '../../../../src/services/backups/projects/rehearsal-plan.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
@@ -92,6 +94,7 @@ export class WatchCluster extends UndoCluster {
   #project: Project | null = null;
   readonly #watches = new Map<string, BackupWatch>();
   #rehearsals: Rehearsals | undefined;
+  #deps: BackupDeps | undefined;
 
   /** Starts both hosts, and creates `db` with these options. */
   static async withVolume(options: Record<string, string> = {}): Promise<WatchCluster> {
@@ -153,6 +156,30 @@ export class WatchCluster extends UndoCluster {
   /** Begins the rehearsal of `shop` on host one, as its schedule does. */
   beginRehearsal(): Promise<OperationRecord> {
     return this.on('one', () => this.#rehearsals!.begin(ctx, { project: 'shop' }));
+  }
+
+  /** Begins the restore of the last backup of `shop` into the volume `restored`, as for a copy. */
+  beginClone(): Promise<OperationRecord> {
+    return this.on('one', async () => {
+      const deps = this.#deps!;
+      const choice = { project: 'shop', ids: [] };
+      const plan = await planRehearsal(ctx, deps, { ...choice, repository: fakeRepository(), own: null });
+      const entries = plan.restored.map(({ name }) => name);
+      const parameters = {
+        choice,
+        digest: digestOf(plan),
+        entries,
+        copy: 'copy',
+        volume: 'restored',
+        pool: 'default',
+      };
+      return deps.operations.begin(ctx, backupCloneKind(deps), {
+        subject: 'old',
+        volumes: [],
+        node: 'one',
+        parameters,
+      });
+    });
   }
 
   /** Answers a request of the command for a rehearsal on host one. */
@@ -267,9 +294,9 @@ export class WatchCluster extends UndoCluster {
       schedules: new ProofSchedules(deps, verifications, rehearsals),
       lostBackups: new LostBackups(deps, restic),
     };
-    if (parts.node === 'one') this.#rehearsals = rehearsals;
+    if (parts.node === 'one') [this.#rehearsals, this.#deps] = [rehearsals, deps];
     this.#watches.set(parts.node, watch);
-    return [...kinds, watch.verifications.kind, rehearsals.kind];
+    return [...kinds, watch.verifications.kind, rehearsals.kind, backupCloneKind(deps)];
   }
 
   /** Host one has the image of each: `sha256:5`, unless its spec names another one. */

@@ -46,7 +46,10 @@ export class BareProject {
       node: 'one',
       engine: asEngine(engine),
       events: new OwnEvents(),
-      definitions: stub<ProjectDeps['definitions']>({ capture: () => Promise.resolve(null) }),
+      definitions: stub<ProjectDeps['definitions']>({
+        capture: () => Promise.resolve(null),
+        rejectIfCopy: () => Promise.resolve(),
+      }),
       liveness: stub<ProjectDeps['liveness']>({ unavailableMs: (node) => (node === 'lost' ? 60_000 : 0) }),
       records: stub<ProjectDeps['records']>({
         complete: true,

@@ -13,7 +13,9 @@ export function projectsOf(core: Core, more: Partial<ProjectDeps> = {}): Project
     ...core,
     preflight: new Preflight(core),
     tracker: stub({ adopt: () => Promise.resolve(), inspect: () => Promise.resolve(null) }),
-    definitions: stub({ readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }) }),
+    definitions: stub({
+      readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
+    }),
     ...more,
   });
   return buildProjects(deps, stub({}));

@@ -32,6 +32,7 @@ const STOPPING = [
   ['project protect shop', 'shop-db, briefly', 'refuses'],
   ['project prune shop', 'local volume db-original', 'refuses'],
   ['project repair shop', '/srv/shop/.env gets', 'acts'],
+  ['project rm staging', 'all files in /srv/staging', 'refuses'],
   ['project unprotect shop', 'a local volume', 'refuses'],
   ['snapshot rollback db', 'sets aside', 'refuses'],
   ['volume import db --recreate', 'lose their logs', 'acts'],
@@ -51,6 +52,7 @@ const OTHERS = {
   'like those of Docker, it removes only what the user names':
     'backup repo rm, cluster token rm, host rm, network rm, notify rm, operation cancel, pool rm, snapshot rm, volume forget, volume rm',
   'it removes only with an option, and lists that without it': 'backup repo repair',
+  'it acts first on a new copy (services/copies has its tests)': 'project clone, project update',
   'it runs another program': 'ceph',
 };
 
@@ -63,6 +65,9 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
   'GET /v1/applications': { applications: [] },
   'GET /v1/cluster': { id: 'c1', node: 'A', formation: { voters: 1 } },
   'GET /v1/cluster/state-backups/cluster': { id: 'c1' },
+  'GET /v1/copies': {
+    copies: [{ name: 'staging', original: 'shop', createdAt: TIME, directory: '/srv/staging', volumes: [] }],
+  },
   'GET /v1/inventory': { hosts: [] },
   'GET /v1/nodes': { nodes: ['A', 'B'].map((id, index) => ({ id, hostname: `web${String(index + 1)}` })) },
   'GET /v1/project-directories': { projects: [{ name: 'shop', directory: '/srv/shop' }] },
@@ -160,7 +165,9 @@ it('each command that needs root has a plan, or a reason why it has none', () =>
   const others = Object.values(OTHERS).flatMap((names) => names.split(', '));
   const unlisted = commands.filter(({ name }) => !stopping.has(name) && !others.includes(name));
   expect(unlisted.filter(({ isReadOnly }) => isReadOnly !== true).map(({ name }) => name)).toEqual([]);
-  const withDryRun = commands.filter(({ options }) => options?.['dryRun']).map(({ name }) => name);
+  const withDryRun = commands
+    .filter(({ name, options }) => options?.['dryRun'] && !others.includes(name))
+    .map(({ name }) => name);
   expect(withDryRun).toEqual([...stopping]);
 });
 

@@ -103,6 +103,14 @@ export const rows: Row[] = [
     },
   },
   {
+    kind: 'backup clone',
+    async prepare() {
+      const cluster = await WatchCluster.withVolume();
+      await cluster.backUpProject({ web: { HostConfig: { Binds: ['db:/data'] } } });
+      return sceneOf(cluster, { node: 'one', complete: ['data'], begin: () => cluster.beginClone() });
+    },
+  },
+  {
     kind: 'verification',
     async prepare() {
       const cluster = await WatchCluster.withVolume();

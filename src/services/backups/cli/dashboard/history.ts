@@ -103,11 +103,19 @@ function volumePoint(backup: BackupMessage): PointInTime {
 
 function projectPoint(backup: BackupMessage, host: string): PointInTime {
   const restore = [...restoreOf(backup, '--project', backup.name), '--files', 'replace'];
+  const query = {
+    command: 'clone',
+    project: backup.name,
+    host,
+    at: shortId(backup),
+    repo: backup.repository,
+  };
   return {
     ...pointOf(backup),
     wayBack: {
       text: `This restores the data and the Compose files, and keeps what it replaces. Run it on ${host}, in the directory of the project:`,
       commands: [['compose', 'down'], restore, ['compose', 'up', '-d']],
+      runs: [{ label: 'Open a copy', subject: backup.name, query }],
     },
     withoutData: {
       text: 'The project cannot be restored while its host or one of its volumes is unavailable. First follow the remedy of that problem.',

@@ -4,7 +4,7 @@ import type { ContainerSpec, HostConfig } from '../../../../../src/docker/shapes
 import { asObject } from '../../../../../src/lib/json.js';
 import { confinedSpec } from '../../../../../src/services/backups/projects/confinement.js';
 import { createNetwork } from '../../../../../src/services/backups/projects/rehearsal-network.js';
-import { blockerOf } from '../../../../../src/services/backups/projects/restrictions.js';
+import { blockerOf } from '../../../../../src/services/copies/isolation/restrictions.js';
 import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';

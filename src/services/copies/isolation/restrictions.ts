@@ -1,5 +1,5 @@
 /**
- * Chooses the options of a container that its copy in a rehearsal keeps. Pure.
+ * Chooses the options of a container that its copy keeps. Pure.
  *
  * INVARIANTS
  * - The copy keeps each option that only restricts, and none that gives it more of its host.
@@ -8,7 +8,7 @@
  */
 import { mountsOf } from '../../../docker/container-spec.js';
 import type { ContainerSpec, HostConfig } from '../../../docker/shapes.js';
-import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { asList, asObject, asText, type JsonObject, only } from '../../../lib/json.js';
 
 /** They change only the container itself. Docker gives most of them by default. */
 const HARMLESS_CAPABILITY =
@@ -116,11 +116,6 @@ export function restrictionsOf(host: HostConfig): JsonObject {
     CpuShares: shares > 0 ? Math.min(shares, MAX_CPU_SHARES) : MAX_CPU_SHARES,
     OomScoreAdj: 1000,
   };
-}
-
-/** Returns the named fields of an object. */
-export function only(object: JsonObject, fields: readonly string[]): JsonObject {
-  return Object.fromEntries(Object.entries(object).filter(([name]) => fields.includes(name)));
 }
 
 function isOwnProfile(option: string): boolean {

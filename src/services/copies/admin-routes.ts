@@ -1,0 +1,88 @@
+/** The routes for the copies of this host. No other host can call them. */
+import { z } from 'zod';
+import { get, post } from '../../admin/route.js';
+import type { Ctx } from '../../context.js';
+import { isObject } from '../../lib/json.js';
+import { parseProjectName } from '../projects/front.js';
+import type { Copies } from './copies.js';
+import type { CopyDeps } from './deps.js';
+import { copyIdShape as id } from './record.js';
+import { readOutcomes, readVersions } from './update-checks.js';
+
+declare module '../../admin/contract.js' {
+  interface RouteGroups {
+    readonly copies: typeof copyRoutes;
+  }
+}
+
+const [name, project] = [z.string(), z.string()];
+
+/** What each request for a copy has, whatever its origin. */
+export const copyRequestShape = z.strictObject({
+  id,
+  project,
+  name,
+  directory: z.string().startsWith('/').optional(),
+  allowsNetwork: z.boolean(),
+  isPreview: z.boolean().optional(),
+});
+
+export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
+  const { engine, node, notifications, records, store } = deps;
+  return [
+    get('/v1/copies', {
+      isReadOnly: true,
+      handle: async () => ({ copies: await store.all(), host: records.nodeName(node) }),
+    }),
+    post('/v1/copies', {
+      hasFiles: true,
+      input: copyRequestShape.extend({
+        snapshot: z.string().optional(),
+        next: z.custom<object>(isObject).optional(),
+        maxHoldMs: z.number().optional(),
+      }),
+      handle: (request) => copies.create(ctx, request),
+    }),
+    post('/v1/copies/keep', {
+      input: z.strictObject({ name, id }),
+      handle: (request) => copies.keep(ctx, request.name, request.id),
+    }),
+    post('/v1/copies/remove', {
+      input: z.strictObject({ name, id }),
+      handle: (request) => copies.remove(ctx, request.name, request.id),
+    }),
+    post('/v1/copies/renew', {
+      input: z.strictObject({ id, updated: project.optional() }),
+      handle(request) {
+        copies.renew(request.id, request.updated);
+      },
+    }),
+    post('/v1/copies/release', {
+      input: z.strictObject({ id }),
+      handle: (request) => copies.release(ctx, request.id),
+    }),
+    post('/v1/updates/versions', {
+      input: z.strictObject({ project, references: z.array(z.string()).readonly() }),
+      handle: (request) => readVersions(ctx, engine, parseProjectName(request.project), request.references),
+    }),
+    post('/v1/updates/outcomes', {
+      input: z.strictObject({ project, expected: z.record(z.string(), z.enum(['job', 'daemon', 'either'])) }),
+      handle: async (request) => ({
+        outcomes: await readOutcomes(ctx, engine, parseProjectName(request.project), request.expected),
+      }),
+    }),
+    post('/v1/updates/notices', {
+      input: z.strictObject({ project, isSuccess: z.boolean(), text: z.string() }),
+      handle: ({ isSuccess, project: updated, text }) =>
+        notifications.send(ctx, {
+          outcome: isSuccess ? 'event' : 'warning',
+          text,
+          fields: {
+            event: isSuccess ? 'update' : 'update-fail',
+            project: updated,
+            host: records.nodeName(node),
+          },
+        }),
+    }),
+  ];
+}

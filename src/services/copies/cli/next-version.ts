@@ -1,0 +1,201 @@
+/** Finds out what `docker compose up` would change in a project. */
+import { stat } from 'node:fs/promises';
+import { type CommandContext, exitCodes, Failure, printProgress } from '../../../cli/command.js';
+import { asObject, asText, type JsonObject, mapTexts, parseJson } from '../../../lib/json.js';
+import { splitLines, splitPair } from '../../../lib/text.js';
+import { servicesOf } from '../../projects/cli/front.js';
+import type { Service } from '../../projects/front.js';
+import type { Expectation, ServiceContainer, Versions } from '../update-checks.js';
+import { type Compose, compose, indented, run, type RunOptions } from './docker.js';
+
+export interface Change {
+  readonly service: string;
+  /** Such as `nginx:1.27 -> nginx:1.28`. */
+  readonly what: string;
+}
+
+/** The files of a project as they are now. It contains secrets. */
+export interface NextVersion extends Versions {
+  /** As ../compose/next-version.ts takes it. */
+  readonly model: JsonObject;
+  /** Those that `up` starts, and those with a profile that run. */
+  readonly services: readonly Service[];
+}
+
+const SLOW_MS = 120_000;
+
+/** @throws Failure if Compose cannot read the files */
+export async function readNextVersion(
+  context: CommandContext,
+  project: Compose,
+  options: RunOptions,
+): Promise<NextVersion> {
+  const { containers } = await readVersions(context, project, []);
+  const running = containers.filter(({ state }) => state === 'running').map(({ service }) => service);
+  const model = await readModel(project, running, options);
+  const services = await servicesOf(project, model);
+  if (services === null)
+    throw new Failure(
+      exitCodes.failed,
+      `Compose cannot compare the files of project ${project.name} with its containers: upgrade Compose`,
+    );
+  const wanted = services.filter(({ isDefault, name }) => isDefault || 'profiles' in serviceIn(model, name));
+  const plain = asObject(mapTexts(model, (text) => text.replaceAll('$$', () => '$')));
+  return {
+    ...(await readVersions(context, project, wanted)),
+    model: {
+      ...plain,
+      ...(await withContents(project, plain, options)),
+      services: Object.fromEntries(wanted.map(({ name }) => [name, serviceIn(plain, name)])),
+    },
+    services: wanted,
+  };
+}
+
+export function readVersions(
+  { admin }: CommandContext,
+  { name }: Compose,
+  services: readonly Service[],
+): Promise<Versions> {
+  return admin.post(
+    '/v1/updates/versions',
+    { project: name, references: services.map(({ image }) => image) },
+    SLOW_MS,
+  );
+}
+
+function serviceIn(model: JsonObject, name: string): JsonObject {
+  return asObject(asObject(model['services'])[name]);
+}
+
+/** Adds the services with a profile that run, and what these depend on. */
+async function readModel(
+  project: Compose,
+  running: readonly string[],
+  options: RunOptions,
+): Promise<JsonObject> {
+  const read = async (before: readonly string[], after: readonly string[]) => {
+    const { isOk, lastLines, output } = await compose(project, [...before, 'config', ...after], options);
+    if (isOk) return output;
+    throw new Failure(exitCodes.failed, [
+      `Compose cannot read the files of project ${project.name}:`,
+      ...indented(lastLines),
+    ]);
+  };
+  const model = asObject(parseJson(await read([], ['--format=json'])));
+  const names = Object.keys(asObject(model['services']));
+  if (running.every((name) => names.includes(name))) return model;
+  const all = splitLines(await read(['--profile=*'], ['--services']));
+  const wanted = new Set([...names, ...running.filter((name) => all.includes(name))]);
+  return asObject(parseJson(await read([], ['--format=json', '--', ...wanted])));
+}
+
+/** Gives each secret and config that comes from a variable its `content`. */
+async function withContents(project: Compose, model: JsonObject, options: RunOptions): Promise<JsonObject> {
+  const kinds = ['secrets', 'configs'];
+  const entriesOf = (kind: string) =>
+    Object.entries(asObject(model[kind])).map(([name, one]) => [name, asObject(one)] as const);
+  if (!kinds.flatMap(entriesOf).some(([, one]) => 'environment' in one)) return {};
+  const { output } = await compose(project, ['config', '--environment'], options);
+  const variables = Object.fromEntries(splitLines(output).map(splitPair));
+  const filled = (one: JsonObject) => ({ content: variables[asText(one['environment'])], ...one });
+  return Object.fromEntries(
+    kinds.map((kind) => [
+      kind,
+      Object.fromEntries(entriesOf(kind).map(([name, one]) => [name, filled(one)])),
+    ]),
+  );
+}
+
+/** @throws Failure */
+export async function pullAndBuild(
+  context: CommandContext,
+  project: Compose,
+  { model, services }: NextVersion,
+  options: RunOptions,
+): Promise<void> {
+  const names = services.map(({ name }) => name);
+  const built = names.filter((name) => 'build' in serviceIn(model, name));
+  const steps = [
+    { verb: 'pull', doing: 'pulling', names: names.filter((name) => !built.includes(name)) },
+    { verb: 'build', doing: 'building', names: built },
+  ];
+  // Another service may run an image that is built here, and that no registry has.
+  const builtImages = services.filter(({ name }) => built.includes(name)).map(({ image }) => image);
+  const isBuiltByOther = (name: string) =>
+    !built.includes(name) && services.some((one) => one.name === name && builtImages.includes(one.image));
+  for (const step of steps) {
+    const wanted = step.names.filter((name) => !isBuiltByOther(name));
+    if (wanted.length === 0) continue;
+    printProgress(context, `${step.doing} the images of ${wanted.join(', ')}`);
+    const { isOk, lastLines } = await compose(project, [step.verb, '--', ...wanted], options);
+    if (!isOk)
+      throw new Failure(exitCodes.failed, [
+        `"docker compose ${step.verb}" has failed, so project ${project.name} is unchanged. --no-pull uses the images of this host`,
+        ...indented(lastLines),
+      ]);
+  }
+}
+
+/**
+ * Gives each name the image that it had before the pull. Otherwise the user's next `up` would bring in an
+ * image that has failed, or that nobody has agreed to.
+ */
+export async function restoreTags(
+  context: CommandContext,
+  project: Compose,
+  before: NextVersion,
+): Promise<void> {
+  const now = await readVersions(context, project, before.services).catch(() => null);
+  for (const [reference, id] of Object.entries(before.images)) {
+    if (id === null || now?.images[reference] === id) continue;
+    const { isOk } = await run('docker', ['tag', id, reference], { signal: AbortSignal.timeout(SLOW_MS) });
+    if (!isOk)
+      context.printError(`${reference} now names the new image, which "docker compose up" would start\n`);
+  }
+}
+
+export async function findChanges(
+  { source }: Compose,
+  { containers, images, services }: NextVersion,
+): Promise<Change[]> {
+  const files = [...source.files, ...source.envFiles, `${source.directory}/.env`];
+  const times = await Promise.all(
+    files.map((file) =>
+      stat(file).then(
+        ({ mtimeMs }) => mtimeMs,
+        () => 0,
+      ),
+    ),
+  );
+  const changeOf = ({ hash, hasComparableHash, image }: Service, container: ServiceContainer) => {
+    if (container.reference !== image) return `${container.reference} -> ${image}`;
+    if (container.imageId !== images[image]) return `a newer ${image}`;
+    if (hasComparableHash) return container.hash === hash ? [] : 'other settings';
+    return Math.max(...times) > Date.parse(container.createdAt) ? 'its files were edited' : [];
+  };
+  return services.flatMap((service) => {
+    const own = containers.filter((one) => one.service === service.name);
+    const [what] = own.length === 0 ? ['a new service'] : own.flatMap((one) => changeOf(service, one));
+    return what === undefined ? [] : { service: service.name, what };
+  });
+}
+
+/** Only its present container and its dependants show whether a service is meant to end. */
+export function expectationsOf({ containers, model, services }: NextVersion): Record<string, Expectation> {
+  const isAwaited = (name: string) =>
+    services.some(
+      (other) =>
+        asObject(asObject(serviceIn(model, other.name)['depends_on'])[name])['condition'] ===
+        'service_completed_successfully',
+    );
+  const expectationOf = (name: string): Expectation => {
+    const state = containers.find(({ service }) => service === name)?.state;
+    const mayEnd = !['always', 'unless-stopped'].includes(asText(serviceIn(model, name)['restart']));
+    if (isAwaited(name) || (state === 'ended' && mayEnd && hasRunning)) return 'job';
+    return state === 'running' ? 'daemon' : 'either';
+  };
+  // After `compose stop`, each daemon has ended too.
+  const hasRunning = containers.some(({ state }) => state === 'running');
+  return Object.fromEntries(services.map(({ name }) => [name, expectationOf(name)]));
+}

@@ -1,0 +1,12 @@
+import type { Core } from '../core.js';
+import type { Projects } from '../projects/front.js';
+import type { SnapshotService } from '../snapshots/front.js';
+import type { SetSysctl } from './isolation/network.js';
+import type { CopyStore } from './record.js';
+
+export interface CopyDeps extends Core {
+  readonly projects: Projects;
+  readonly snapshots: SnapshotService;
+  readonly store: CopyStore;
+  readonly setSysctl: SetSysctl;
+}

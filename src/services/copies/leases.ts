@@ -1,0 +1,50 @@
+/**
+ * A command holds a lease while it makes or tries a copy, and renews it. When the lease ends, however the
+ * command has ended, the plugin removes the copy, unless the command has kept it.
+ */
+import { AppError } from '../../errors.js';
+
+/** A busy host can keep a command from its next renewal for many seconds. */
+export const LEASE_MS = 30_000;
+
+interface Lease {
+  readonly untilMs: number;
+  /** The project that its command updates. */
+  readonly updated: string | undefined;
+  readonly end: AbortController;
+}
+
+export class Leases {
+  readonly #leases = new Map<string, Lease>();
+
+  /**
+   * Begins or renews a lease.
+   * @throws `conflict` if another command updates this project
+   */
+  renew(id: string, updated?: string): void {
+    const isRival = ([other, lease]: [string, Lease]) =>
+      other !== id && updated !== undefined && lease.updated === updated && this.leftMs(other) > 0;
+    if ([...this.#leases].some(isRival))
+      throw new AppError(
+        'conflict',
+        `another command is updating project ${updated ?? ''}: wait for its end`,
+      );
+    const end = this.#leases.get(id)?.end ?? new AbortController();
+    this.#leases.set(id, { untilMs: performance.now() + LEASE_MS, updated, end });
+  }
+
+  /** 0 if it has ended, or has never begun. */
+  leftMs(id: string): number {
+    return Math.max(0, (this.#leases.get(id)?.untilMs ?? 0) - performance.now());
+  }
+
+  /** Aborts at the end of the lease. */
+  signalOf(id: string): AbortSignal {
+    return this.#leases.get(id)?.end.signal ?? AbortSignal.abort();
+  }
+
+  end(id: string): void {
+    this.#leases.get(id)?.end.abort();
+    this.#leases.delete(id);
+  }
+}

@@ -1,0 +1,48 @@
+import path from 'node:path';
+import { WorkQueue } from '../../lib/work-queue.js';
+import { projectsPlugin } from '../projects/front.js';
+import type { ServicePlugin } from '../service.js';
+import { snapshotsPlugin } from '../snapshots/front.js';
+import { copyRoutes } from './admin-routes.js';
+import { closeBridges } from './containers.js';
+import { Copies } from './copies.js';
+import type { CopyDeps } from './deps.js';
+import { sysctlWriter } from './isolation/network.js';
+import { CopyStore } from './record.js';
+
+/** Has a file for each copy. */
+const COPIES_DIRECTORY = 'copies';
+const [LEASES, BRIDGES] = ['leases', 'bridges'];
+
+export const plugin: ServicePlugin<Pick<Copies, 'create'>> = {
+  files: [COPIES_DIRECTORY],
+  start(ctx, core, apiOf) {
+    const { paths } = core;
+    const store = new CopyStore(paths.view(path.join(paths.state, COPIES_DIRECTORY)));
+    const deps: CopyDeps = {
+      ...core,
+      projects: apiOf(projectsPlugin),
+      snapshots: apiOf(snapshotsPlugin).snapshots,
+      store,
+      setSysctl: sysctlWriter(paths.view),
+    };
+    const copies = new Copies(ctx, deps);
+    deps.projects.extend({ isCopy: async (project) => (await store.names()).includes(project) });
+    const upkeep = new WorkQueue(ctx, {
+      what: 'look after the copies of projects',
+      run: (key) => (key === LEASES ? copies.resume() : closeBridges(ctx, deps)).then(() => null),
+    });
+    upkeep.add(LEASES);
+    upkeep.add(BRIDGES);
+    return {
+      api: copies,
+      routes: copyRoutes(ctx, deps, copies),
+      onDockerEvent(item) {
+        const isNewNetwork =
+          item.kind === 'event' && item.event.type === 'network' && item.event.action === 'create';
+        if (isNewNetwork || (item.kind === 'dropout' && item.dropout.reason !== 'renewed'))
+          upkeep.add(BRIDGES);
+      },
+    };
+  },
+};

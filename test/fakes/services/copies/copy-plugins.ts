@@ -1,0 +1,47 @@
+/** Whole plugins in memory, with copies. No Compose runs. */
+import { vi } from 'vitest';
+import * as docker from '../../../../src/services/copies/cli/docker.js';
+import { plugin as copies } from '../../../../src/services/copies/plugin.js';
+import type { Core } from '../../../../src/services/core.js';
+import type { ServicePlugin } from '../../../../src/services/service.js';
+import { stub } from '../../../support/stub.js';
+import { PluginCluster } from '../../plugin-cluster.js';
+import type { FakeDisk } from '../../user-disk.js';
+import type { PluginParts } from '../snapshots/snapshot-cluster.js';
+import type { ComposeEngine } from '../../compose-engine.js';
+
+export class CopyPlugins extends PluginCluster {
+  static override start(): Promise<CopyPlugins> {
+    return new CopyPlugins().openPlugins();
+  }
+
+  protected override plugins(): ServicePlugin[] {
+    return [...super.plugins(), copies];
+  }
+
+  protected override coreOf(parts: PluginParts): Core {
+    return withCopyFakes(super.coreOf(parts), this.disks.one, this.dockers.one);
+  }
+}
+
+/** Lets the fake disk have directories, and the job of a removal delete them. */
+export function withCopyFakes(core: Core, disk: FakeDisk, engine: ComposeEngine): Core {
+  const ran = () => Promise.resolve({ isOk: true, output: '', lastLines: [] });
+  vi.spyOn(docker, 'compose').mockImplementation(ran);
+  vi.spyOn(docker, 'requireCompose').mockResolvedValue();
+  Object.assign(engine, { ownImageId: () => Promise.resolve('sha256:own') });
+  const below = (top: string) => [...disk.files.keys()].filter((file) => file.startsWith(`${top}/`));
+  disk.kindOf = (_ctx, file) =>
+    Promise.resolve(disk.files.has(file) ? 'file' : below(file).length > 0 ? 'directory' : 'missing');
+  disk.place = (_ctx, { items, realPath }) => {
+    for (const { content, entry } of items.filter((item) => item.entry.type === 'file'))
+      disk.files.set(realPath + entry.name.replace(/^[^/]+/, ''), content.toString());
+    return Promise.resolve({ outcome: 'placed', written: items.length, deleted: 0 });
+  };
+  const run: Core['jobs']['run'] = (ctx, job) => {
+    if (job.name.startsWith('remove-copy-'))
+      for (const file of below(job.mounts![0]!.source)) disk.files.delete(file);
+    return core.jobs.run(ctx, job);
+  };
+  return { ...core, jobs: stub({ run }) };
+}

@@ -1,0 +1,36 @@
+/** `project clone --at` of a backup, with whole plugins in memory. */
+import { expect, it } from 'vitest';
+import { composeUp, protectShop } from '../../../../fakes/compose-project.js';
+import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+
+async function start(): Promise<{ cluster: BackupPlugins; id: string }> {
+  const cluster = await BackupPlugins.start();
+  await protectShop(cluster);
+  await cluster.openebs('backup create --project shop');
+  return {
+    cluster,
+    id: cluster.restic.stored.findLast(({ backup }) => backup.type === 'project')!.backup.id,
+  };
+}
+
+it('takes a snapshot for a time if one is of that day, and otherwise a backup', async () => {
+  const { cluster, id } = await start();
+  const sourceAt = async (at: string) =>
+    /shop \((\w+ \S+)/.exec(await cluster.openebs(`project clone shop --dry-run --at ${at}`))![1];
+  expect(await sourceAt('0s')).toMatch(/^snapshot /);
+  expect(await sourceAt(id.slice(0, 8))).toBe(`backup ${id.slice(0, 8)}`);
+  cluster.passHours(48);
+  await cluster.openebs('backup create --project shop');
+  expect(await sourceAt('0s')).toMatch(/^backup /);
+  await expect(sourceAt('30d')).rejects.toThrow('no such snapshot, and no such backup');
+});
+
+it('asks before it starts containers that this host no longer has', async () => {
+  const { cluster, id } = await start();
+  const clone = ['docker', 'openebs', 'project', 'clone', 'shop', '--at', id.slice(0, 8)];
+  await composeUp(cluster, { mounts: ['db:/data'], image: 'app:2' });
+  await expect(cluster.follow(clone, 'one', 'n')).rejects.toThrow(
+    /come from its backup[^]*nothing was started/,
+  );
+  expect(await cluster.openebs('volume ls -q')).toBe('db\n');
+});

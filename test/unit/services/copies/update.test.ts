@@ -1,0 +1,110 @@
+/** The decisions of `project update`, with a Compose that only answers. campaign/copies has the real one. */
+import { beforeEach, expect, it, vi } from 'vitest';
+import { exitCodes, Failure } from '../../../../src/cli/command.js';
+import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
+import * as bringing from '../../../../src/services/copies/cli/bring-up.js';
+import * as docker from '../../../../src/services/copies/cli/docker.js';
+import { expectationsOf, type NextVersion } from '../../../../src/services/copies/cli/next-version.js';
+import * as deployment from '../../../../src/services/projects/cli/deployment.js';
+import { protectShop } from '../../../fakes/compose-project.js';
+import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
+import { stub } from '../../../support/stub.js';
+
+let cluster: CopyPlugins;
+let command: string[];
+/** The projects that were brought up, without the random end of their names. */
+let started: string[];
+/** Returns the failures of a start. */
+let onUp: (project: string) => string[];
+
+beforeEach(async () => {
+  cluster = await CopyPlugins.start();
+  await protectShop(cluster);
+  [command, started, onUp] = [['serve'], [], () => []];
+  const engine = cluster.dockers.one;
+  engine.images.set('sha256:new', {});
+  const ran = (output = '') => Promise.resolve({ isOk: true, output, lastLines: [] });
+  vi.mocked(docker.compose).mockImplementation((_project, [verb]) => {
+    if (verb === 'pull') engine.tags.set('app:1', 'sha256:new');
+    const app = { image: 'app:1', command, volumes: [{ type: 'volume', source: 'db', target: '/data' }] };
+    return ran(JSON.stringify({ services: { app }, volumes: { db: { name: 'db' } } }));
+  });
+  vi.spyOn(docker, 'run').mockImplementation((_program, [verb, id = '', reference = '']) => {
+    if (verb === 'tag') engine.tags.set(reference, id);
+    return ran();
+  });
+  const hash = engine.containers.get('shop-app')!.spec.Labels![HASH_LABEL]!;
+  vi.spyOn(deployment, 'servicesOf').mockResolvedValue([
+    { name: 'app', image: 'app:1', hash, hasComparableHash: true, isDefault: true, copiedPaths: [] },
+  ]);
+  vi.spyOn(bringing, 'bringUp').mockImplementation((_context, { name }) => {
+    started.push(name.replace(/-[0-9a-f]{4}$/, ''));
+    return Promise.resolve({ failures: onUp(name), details: [], outcomes: [] });
+  });
+});
+
+const update = (words = '--yes') => cluster.openebs(`project update shop ${words}`);
+const hasNewImage = () => cluster.dockers.one.tags.get('app:1') === 'sha256:new';
+
+it('starts nothing if nothing is new', async () => {
+  expect(await update('--no-pull')).toContain('up to date');
+  expect(started).toEqual([]);
+});
+
+it('updates the project after the trial, and names a snapshot that exists', async () => {
+  const [, snapshot] = /--at (\S+)/.exec(await update())!;
+  expect([started, hasNewImage()]).toEqual([['shop-trial', 'shop'], true]);
+  expect(await cluster.snapshotsOf('db')).toContainEqual(expect.stringContaining(snapshot!));
+  expect(await cluster.openebs('project ls -q')).not.toContain('trial');
+});
+
+it.each<[string, string, () => string[]]>([
+  ['the trial fails', 'the trial has failed', () => ['service app is unhealthy']],
+  ['a file changes during the trial', 'have changed since the trial', () => (command.push('--other'), [])],
+])('leaves the project and its image if %s', async (_, error, duringTrial) => {
+  onUp = duringTrial;
+  await expect(update()).rejects.toThrow(error);
+  expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
+});
+
+it('makes no update without a snapshot', async () => {
+  vi.spyOn(deployment, 'readDeployment').mockRejectedValue(new Failure(exitCodes.failed, 'the pool is full'));
+  await expect(update()).rejects.toThrow(/because it has no snapshot:\s+the pool is full/);
+  expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
+});
+
+it('ends a dry run after the trial', async () => {
+  expect(await update('--dry-run')).toContain('the trial has passed');
+  expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
+});
+
+it('takes no data back by itself if the real update fails', async () => {
+  onUp = (project) => (project === 'shop' ? ['service app is unhealthy'] : []);
+  await expect(update()).rejects.toThrow(
+    'to undo it: docker openebs snapshot rollback -p shop --at before-update-',
+  );
+  expect((await cluster.operations()).map(({ kind }) => kind).join()).not.toContain('rollback');
+});
+
+it('waits for the end of a job, and takes the end of a daemon for a failure', () => {
+  const services = {
+    web: { depends_on: { awaited: { condition: 'service_completed_successfully' } } },
+    awaited: {},
+    seed: {},
+    stopped: { restart: 'unless-stopped' },
+    added: {},
+  };
+  const states = { web: 'running', seed: 'ended', stopped: 'ended' } as const;
+  const next = stub<NextVersion>({
+    model: { services },
+    services: Object.keys(services).map((name) => stub({ name })),
+    containers: Object.entries(states).map(([service, state]) => stub({ service, state })),
+  });
+  expect(expectationsOf(next)).toEqual({
+    web: 'daemon',
+    awaited: 'job',
+    seed: 'job',
+    stopped: 'either',
+    added: 'either',
+  });
+});
