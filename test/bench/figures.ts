@@ -214,6 +214,10 @@ export const figures = {
     'first backup of a volume in use': { slack: 1.5, cause: NOISY_RATE },
     'second backup of an unchanged volume: added': {},
   },
+  'project-clone': {
+    'clone of a project with 10 GiB': {},
+    'space for that clone': {},
+  },
   protect: {
     'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
     'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },
