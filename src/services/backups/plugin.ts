@@ -4,7 +4,8 @@ import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
 import { copiesPlugin, sysctlWriter } from '../copies/front.js';
-import { backupCloneKind, cloneRoutes } from './projects/clones.js';
+import { cloneRoutes } from './projects/clone-routes.js';
+import { backupCloneKind } from './projects/clones.js';
 import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
@@ -63,7 +64,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const catalog = createCatalog(ctx, deps);
     const lostBackups = new LostBackups(deps, catalog);
     const rehearsals = new Rehearsals(deps);
-    const cloneKind = backupCloneKind(deps);
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
@@ -84,7 +84,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         projectRestores.kind,
         verifications.kind,
         rehearsals.kind,
-        cloneKind,
+        backupCloneKind(deps),
       ],
       routes: [
         ...backupRunRoutes(ctx, deps, making.service),
@@ -98,7 +98,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...backupWatchRoutes(ctx, integrity, verifications, lostBackups),
         ...backupPlanRoutes(ctx, deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
-        ...cloneRoutes(ctx, deps, apiOf(copiesPlugin), cloneKind),
+        ...cloneRoutes(ctx, deps, apiOf(copiesPlugin)),
         ...projectRoutes,
       ],
       schedules: [new ProofSchedules(deps, verifications, rehearsals), making.schedules, lostBackups],

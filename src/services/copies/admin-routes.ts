@@ -7,6 +7,7 @@ import { parseProjectName } from '../projects/front.js';
 import type { Copies } from './copies.js';
 import type { CopyDeps } from './deps.js';
 import { copyIdShape as id } from './record.js';
+import { copyRequestShape } from './request.js';
 import { readOutcomes, readVersions } from './update-checks.js';
 
 declare module '../../admin/contract.js' {
@@ -16,16 +17,6 @@ declare module '../../admin/contract.js' {
 }
 
 const [name, project] = [z.string(), z.string()];
-
-/** What each request for a copy has, whatever its origin. */
-export const copyRequestShape = z.strictObject({
-  id,
-  project,
-  name,
-  directory: z.string().startsWith('/').optional(),
-  allowsNetwork: z.boolean(),
-  isPreview: z.boolean().optional(),
-});
 
 export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
   const { engine, node, notifications, records, store } = deps;

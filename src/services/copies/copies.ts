@@ -28,24 +28,8 @@ import { type Origin, presentOrigin, snapshotOrigin } from './origin.js';
 import { type CopyLimits, type CopyPlan, planCopy } from './plan.js';
 import { choosePorts } from './ports.js';
 import type { CopyRecord } from './record.js';
+import type { CopyRequest } from './request.js';
 import { cloneVolumes, removeVolumes, restoreVolume } from './volumes.js';
-
-export interface CopyRequest {
-  /** That of the command's lease. */
-  readonly id: string;
-  readonly project: string;
-  readonly name: string;
-  /** By default beside that of the project. */
-  readonly directory?: string | undefined;
-  /** Without it, the copy has the present data. */
-  readonly snapshot?: string | undefined;
-  /** For a trial: the model of the next version (compose/next-version.ts). */
-  readonly next?: unknown;
-  readonly allowsNetwork: boolean;
-  readonly maxHoldMs?: number | undefined;
-  /** Only plans it. */
-  readonly isPreview?: boolean | undefined;
-}
 
 /** A new copy, which does not run yet. It has no secrets. */
 export interface NewCopy extends CopyRecord, CopyLimits {

@@ -6,7 +6,6 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { post } from '../../../admin/route.js';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
 import { mountsOf } from '../../../docker/container-spec.js';
@@ -15,7 +14,7 @@ import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
-import { confined, type Copies, copyRequestShape, homeOf, type Origin } from '../../copies/front.js';
+import { confined, type CopyRequest, homeOf, type Origin } from '../../copies/front.js';
 import { isProjectName, MAX_DIRECTORY_BYTES, type Project } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { Repository } from '../restic/restic.js';
@@ -27,17 +26,12 @@ import {
   planRehearsal,
   previewOf,
   type RehearsalPlan,
+  type RehearsalPreview,
 } from './rehearsal-plan.js';
-
-declare module '../../../admin/contract.js' {
-  interface RouteGroups {
-    readonly backupClones: typeof cloneRoutes;
-  }
-}
 
 const BACKUP_CLONE = 'backup clone';
 
-const choiceShape = z.strictObject({
+export const choiceShape = z.strictObject({
   project: z.string().refine(isProjectName),
   repository: z.string().optional(),
   atMs: z.number().optional(),
@@ -107,50 +101,60 @@ export function backupCloneKind(deps: BackupDeps): OperationKind<Parameters> {
   };
 }
 
-export function cloneRoutes(
+/** What root must confirm, unless this host has the same containers. */
+export interface ClonePreview {
+  readonly preview: RehearsalPreview;
+  readonly isKnown: boolean;
+}
+
+export async function previewClone(ctx: Ctx, deps: BackupDeps, choice: Choice): Promise<ClonePreview> {
+  const { plan } = await planOf(ctx, deps, choice);
+  const own = await findOwnProject(ctx, deps, choice.project, { withSecrets: true });
+  const isKnown = plan.containers.every((one) => own?.definition.containers.some((it) => isSame(one, it)));
+  return { preview: await previewOf(ctx, deps, plan), isKnown };
+}
+
+export interface BackupCloneRequest extends CopyRequest {
+  readonly choice: Choice;
+  /** That of the preview. */
+  readonly digest: string;
+}
+
+/** Returns what the service of copies makes the copy from. */
+export async function originOfBackup(
   ctx: Ctx,
   deps: BackupDeps,
-  copies: Pick<Copies, 'create'>,
-  kind: OperationKind<Parameters>,
-) {
+  request: BackupCloneRequest,
+): Promise<Origin> {
   const { defaults, node, operations } = deps;
-  const findOwn = (project: string) => findOwnProject(ctx, deps, project, { withSecrets: true });
-  return [
-    post('/v1/backup-clone-previews', {
-      input: choiceShape,
-      async handle(choice) {
-        const [{ plan }, own] = await Promise.all([planOf(ctx, deps, choice), findOwn(choice.project)]);
-        const isKnown = plan.containers.every((one) =>
-          own?.definition.containers.some((it) => isSame(one, it)),
-        );
-        return { preview: await previewOf(ctx, deps, plan), isKnown };
-      },
-    }),
-    post('/v1/backup-clones', {
-      input: copyRequestShape.extend({ choice: choiceShape, digest: z.string() }),
-      async handle({ choice, digest, ...request }) {
-        const [{ plan }, own] = await Promise.all([
-          planOf(ctx, deps, choice, digest),
-          findOwn(choice.project),
-        ]);
-        const used = [...plan.restored.filter((one) => isRestored(one, plan, own)), ...plan.defined];
-        const entries = new Map(used.flatMap(({ name, sources }) => sources.map((source) => [source, name])));
-        const begin = (caller: Ctx, volume: string) => {
-          const parameters = {
-            choice,
-            digest,
-            entries: used.map(({ name }) => name),
-            copy: request.id,
-            volume,
-            pool: defaults.pool,
-          };
-          return operations.begin(caller, kind, { subject: request.name, volumes: [], node, parameters });
-        };
-        const restoration = { entries, leftOut: plan.blockers, begin };
-        return copies.create(ctx, request, { ...originOf(choice, plan, own), restoration });
-      },
-    }),
-  ];
+  const { choice, digest, id: copy, name: subject } = request;
+  const { plan } = await planOf(ctx, deps, choice, digest);
+  const own = await findOwnProject(ctx, deps, choice.project);
+  const used = [...plan.restored.filter((one) => isRestored(one, plan, own)), ...plan.defined];
+  const entries = new Map(used.flatMap(({ name, sources }) => sources.map((source) => [source, name])));
+  const begin = (caller: Ctx, volume: string) => {
+    const parameters = {
+      choice,
+      digest,
+      entries: used.map(({ name }) => name),
+      copy,
+      volume,
+      pool: defaults.pool,
+    };
+    return operations.begin(caller, backupCloneKind(deps), { subject, volumes: [], node, parameters });
+  };
+  return {
+    project: choice.project,
+    source: `backup ${plan.files.id.slice(0, 8)} of ${plain(plan.files.time)}`,
+    // Only this host's own project names paths.
+    ...(own ? homeOf(own.definition.deployment) : { directory: '', owner: undefined }),
+    places: own?.places.filter(({ kind }) => kind !== 'volume') ?? [],
+    containers: plan.containers.map((one) => ({ ...one, wasRunning: true })),
+    restoration: { entries, leftOut: plan.blockers, begin },
+    volumes: [],
+    trees: new Map(),
+    unprotected: [],
+  };
 }
 
 /** True if the copies of both would run the same. */
@@ -178,18 +182,4 @@ function isRestored(
   const staysDirectory = place?.kind === 'directory' || place?.kind === 'project files';
   const isLarge = backup.sizeBytes > MAX_DIRECTORY_BYTES && place?.isSmall !== true;
   return isMounted && !(staysDirectory && isLarge && place.database === undefined);
-}
-
-/** Only this host's own project names paths. */
-function originOf({ project }: Choice, { containers, files }: RehearsalPlan, own: Project | null): Origin {
-  return {
-    project,
-    source: `backup ${files.id.slice(0, 8)} of ${plain(files.time)}`,
-    ...(own ? homeOf(own.definition.deployment) : { directory: '', owner: undefined }),
-    containers: containers.map((one) => ({ ...one, wasRunning: true })),
-    volumes: [],
-    places: own?.places.filter(({ kind }) => kind !== 'volume') ?? [],
-    trees: new Map(),
-    unprotected: [],
-  };
 }
