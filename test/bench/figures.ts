@@ -218,6 +218,12 @@ export const figures = {
     'clone of a project with 10 GiB': {},
     'space for that clone': {},
   },
+  backups: {
+    'backup of a project with 40 small mounts': {},
+    'backup of a project with 40 small mounts: jobs': {},
+    'backup of 20,000 unchanged files': {},
+    'backup of 20,000 unchanged files: jobs': {},
+  },
   protect: {
     'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
     'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },

@@ -258,6 +258,7 @@ export const parts: readonly Part[] = [
     name: 'bench',
     covers: ['test/bench/', 'plugin/dev/bench.sh'],
     steps: [
+      'backups',
       'cluster-api',
       'copy',
       'counts',
