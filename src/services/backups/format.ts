@@ -137,6 +137,7 @@ export const projectFormat = new Format('project description', projectDescriptio
 /** restic takes a comma for the end of a tag, so a value with one could add any other tag. */
 const tagValue = z.string().regex(/^[^,]{0,255}$/);
 
+const MAX_EMPTIED_TAGS = 40;
 const healthShape = z.enum(['working', 'broken', 'unknown']);
 const timeShape = z.iso.datetime();
 
@@ -177,12 +178,14 @@ export const identityShape = z.object({
   isOfFailedRun: z.literal(true).optional(),
   /** When the snapshot of its run was taken. A directory has none. */
   takenAt: timeShape.optional(),
-  /** Only in the run of a whole project: whether that worked. `unknown` unless it is protected and runs. */
+  /** Only in the run of a whole project: whether that worked. `unknown` if it does not run. */
   health: healthShape.optional(),
   /** Only for the files of a project: the times that its user has taken back. Read it with `rolledBackIn`. */
   rolledBack: tagValue.optional(),
-  /** Only for the files of a project: the parts of its run that have lost their files (`formatIds`). */
+  /** Only for the files of a project: the parts of its run that have lost their files (`emptiedTagsOf`). */
   emptied: tagValue.optional(),
+  /** The values of further tags `emptied`, if one is too short. */
+  moreEmptied: z.array(tagValue).max(MAX_EMPTIED_TAGS).optional(),
   /** Only for the files of a project: it has several repositories, which get their backups in a row. */
   isOneOfSeveral: z.literal(true).optional(),
 });
@@ -238,20 +241,19 @@ export function rolledBackIn({ rolledBack = '' }: Backup): Span[] {
   });
 }
 
-/** Returns the value of the tag `emptied`: 8 digits of as many IDs as fit. Undefined without any. */
-export function formatIds(backups: readonly Backup[]): string | undefined {
-  return (
-    backups
-      .slice(0, MAX_IDS_IN_TAG)
-      .map(({ id }) => id.slice(0, 8))
-      .join('+') || undefined
-  );
+/** Returns the values of the tags `emptied`, with 8 digits of each ID. */
+export function emptiedTagsOf(backups: readonly Backup[]): Pick<BackupIdentity, 'emptied' | 'moreEmptied'> {
+  const groups = Map.groupBy(backups, (_, index) => Math.floor(index / MAX_IDS_IN_TAG)).values();
+  const [emptied, ...more] = Array.from(groups, (group) => group.map(({ id }) => id.slice(0, 8)).join('+'));
+  return { emptied, ...(more.length > 0 && { moreEmptied: more.slice(0, MAX_EMPTIED_TAGS) }) };
 }
 
 /** Returns the backups that the files of their run name in the tag `emptied`. */
 export function emptiedAmong(all: readonly Backup[]): Set<Backup> {
   const named = new Set(
-    all.flatMap(({ emptied, run }) => emptied?.split('+').map((id) => `${run} ${id}`) ?? []),
+    all.flatMap(({ emptied, moreEmptied = [], run }) =>
+      (emptied ? [emptied, ...moreEmptied].flatMap((ids) => ids.split('+')) : []).map((id) => `${run} ${id}`),
+    ),
   );
   return new Set(all.filter(({ id, run }) => named.has(`${run} ${id.slice(0, 8)}`)));
 }
@@ -299,6 +301,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
   return [
     OWN_TAG,
     ...tags,
+    ...(identity.moreEmptied ?? []).map((value) => `emptied=${value}`),
     ...(identity.isOfFailedRun ? [FAILED_RUN_TAG] : []),
     ...(identity.isOneOfSeveral ? [SEVERAL_TAG] : []),
   ];
@@ -313,7 +316,8 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   // A value of a later version must not hide the backup.
   const takenAt = timeShape.safeParse(valueOf('taken')).data;
   const health = healthShape.safeParse(valueOf('health')).data;
-  const [rolledBack, emptied] = [valueOf('rolled-back'), valueOf('emptied')];
+  const rolledBack = valueOf('rolled-back');
+  const [emptied, ...moreEmptied] = tags.flatMap((tag) => /^emptied=(.*)/.exec(tag)?.[1] ?? []);
   const parsed = identityShape.safeParse({
     type,
     name: host.slice(HOST_PREFIXES.get(type ?? '')?.length ?? 0),
@@ -332,6 +336,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(health && { health }),
     ...(rolledBack && { rolledBack }),
     ...(emptied && { emptied }),
+    ...(moreEmptied.length > 0 && { moreEmptied }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
     ...(tags.includes(SEVERAL_TAG) && { isOneOfSeveral: true }),
   });

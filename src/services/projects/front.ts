@@ -23,6 +23,7 @@ export type { ComposeFiles } from './sending/compose-files.js';
 
 // Pure functions of the model.
 export { isLinkInBackup, rejectChangedPaths } from './agreed-paths.js';
+export { isFailingNow } from './health/faults.js';
 export { notesOnDefinition } from './inspection.js';
 export { inDirectory } from './model/state.js';
 export { aboutPlace, describePlace, gapOf, isBackedUpInPlace, mountPathOf } from './places/place.js';

@@ -33,7 +33,12 @@ export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRe
   return isScheduled(records, volume) && isDue(repositories, volumePlanOf(records, volume), last, now);
 }
 
-export function isProjectDue({ repositories }: BackupDeps, { plan, rank, summary }: Subject): boolean {
+export function isProjectDue(
+  { repositories }: BackupDeps,
+  { protection }: ProjectRecord,
+  { plan, rank, summary }: Subject,
+): boolean {
+  if (protection === undefined) return false;
   const now = new Date();
   // `project protect` may have added places. The first repository gets these at once (schedules.ts).
   const isOutdated =

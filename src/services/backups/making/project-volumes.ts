@@ -32,6 +32,7 @@ export function outdatedVolumesOf(
   { records }: BackupDeps,
   project: ProjectRecord,
 ): (readonly [VolumeRecord, Partial<BackupFields>])[] {
+  if (project.protection === undefined) return [];
   const plan = projectPlanOf(records, project);
   return project.places.flatMap(({ isLeftOut, kind, source }) => {
     const volume = kind === 'volume' ? records.readableVolume(source) : null;

@@ -10,6 +10,7 @@ import {
   findUserDisks,
   gapOf,
   isBackedUpInPlace,
+  isFailingNow,
   isLinkInBackup,
   isProjectName,
   notesOnDefinition,
@@ -164,17 +165,21 @@ async function findDisksOf(deps: BackupDeps, project: Project): Promise<string[]
     .filter((mountpoint) => !own.some((directory) => mountpoint.startsWith(`${directory}/`)));
 }
 
-/** Only the containers of protected projects are watched. */
+/** Only a protected project is watched. Of any other one, this moment is all that is known. */
 async function healthOf(
   ctx: Ctx,
   { engine, projects }: BackupDeps,
   name: string,
 ): Promise<ReadProject['health']> {
   const record = projects.protectedHere().find((one) => one.name === name);
-  if (record === undefined) return 'unknown';
-  if (record.failure) return 'broken';
+  if (record?.failure) return 'broken';
   const { containers } = await observeContainers(ctx, engine, name);
-  return containers.some(({ wasRunning }) => wasRunning) ? 'working' : 'unknown';
+  const running = containers.filter(({ wasRunning }) => wasRunning);
+  for (const { id } of running) {
+    const container = await engine.inspect(ctx, 'containers', id);
+    if (container && isFailingNow(container)) return 'broken';
+  }
+  return running.length > 0 ? 'working' : 'unknown';
 }
 
 function withoutFiles(name: string, host: string, volumes: string[]): ReadProject {

@@ -10,7 +10,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { repositoryNamesOf } from '../backup-plan.js';
-import { type Backup, formatIds, formatSpans } from '../format.js';
+import { type Backup, emptiedTagsOf, formatSpans } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/reports.js';
 import { describeLoss, reportEmptied } from './emptied.js';
@@ -195,7 +195,7 @@ async function uploadProject(
       takenAt,
       health,
       rolledBack: formatSpans(inspected?.state.rolledBack),
-      emptied: formatIds(emptied),
+      ...emptiedTagsOf(emptied),
       ...(repositoryNamesOf(inspected?.state.protection).length > 1 && { isOneOfSeveral: true }),
       ...run.failureMark,
     },

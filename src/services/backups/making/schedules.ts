@@ -59,7 +59,7 @@ export class BackupSchedules implements Schedule {
     const { node, records } = this.#deps;
     const volumes = records.volumes().filter((volume) => isControlledBy(volume, node));
     return [
-      ...this.#protected().flatMap((project) => {
+      ...this.#projects().flatMap((project) => {
         const key = objectOf({ type: 'project', name: project.name });
         return [key, ...furtherRepositoriesOf(project).map((repository) => `${key} ${repository}`)];
       }),
@@ -96,7 +96,7 @@ export class BackupSchedules implements Schedule {
     if (schedule.size === 0) return null;
     await passOnSchedule(ctx, deps, project);
     const volumes = this.#dueParts(project, subject);
-    if (volumes.length === 0 && !isProjectDue(deps, subject)) return null;
+    if (volumes.length === 0 && !isProjectDue(deps, project, subject)) return null;
     return this.#backups.beginForProject(ctx, { project: name, repository, volumes, parent });
   }
 
@@ -105,10 +105,22 @@ export class BackupSchedules implements Schedule {
     return knownRepositoryNames(records).length > 0 ? projects.protectedHere() : [];
   }
 
+  /** The schedules of their volumes back up the others, but a change is followed by a backup there too. */
+  #projects(): ProjectRecord[] {
+    const { node, projects } = this.#deps;
+    const own = this.#protected();
+    const isChanged = ({ generation, rolledBack }: ProjectRecord) => (generation ?? rolledBack) !== undefined;
+    const others = projects
+      .known()
+      .filter((one) => one.node === node && isChanged(one) && !own.some(({ name }) => name === one.name))
+      .filter((one) => projects.owners().includes(one));
+    return [...own, ...others.map((one) => ({ ...one, protection: undefined }))];
+  }
+
   /** @param further the name of a further repository; by default its first one */
   #dueProject(name: string, further?: string): Due | null {
     const deps = this.#deps;
-    const project = this.#protected().find((one) => one.name === name);
+    const project = this.#projects().find((one) => one.name === name);
     if (project === undefined) return null;
     const subject =
       further === undefined
@@ -117,7 +129,7 @@ export class BackupSchedules implements Schedule {
     if (subject === undefined) return null;
     const change = unfollowedChangeOf(project, subject);
     const hasWork = outdatedVolumesOf(deps, project).length + this.#dueParts(project, subject).length > 0;
-    if (!hasWork && !isProjectDue(deps, subject) && change === undefined) return null;
+    if (!hasWork && !isProjectDue(deps, project, subject) && change === undefined) return null;
     const pools = partsOf(deps, project).map(({ id, replicas }) => [id, replicas[0].pool]);
     return {
       subject,
@@ -165,7 +177,7 @@ export class BackupSchedules implements Schedule {
     const deps = this.#deps;
     await passOnSchedule(ctx, deps, project);
     const volumes = this.#dueParts(project, subject);
-    const isDue = volumes.length > 0 || isProjectDue(deps, subject);
+    const isDue = volumes.length > 0 || isProjectDue(deps, project, subject);
     const followedChange = unfollowedChangeOf(project, subject);
     if (!isDue && followedChange === undefined) return 'done';
     // `project protect` may still be converting the places, or a restore replacing them. A move runs on

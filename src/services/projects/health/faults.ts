@@ -51,6 +51,18 @@ export function judgeContainer(container: Container, history: History, nowMs: nu
   return isChecked && State.Health.Status === 'unhealthy' ? { fault: 'unhealthy' } : null;
 }
 
+/** True if a running container has a fault that shows without its history. */
+export function isFailingNow(container: Container): boolean {
+  const unknown = {
+    crashes: [],
+    wasRestarting: false,
+    isManuallyStopped: false,
+    wait: null,
+    startFailedForMs: 0,
+  };
+  return container.State.Running && judgeContainer(container, unknown, Date.now()) !== null;
+}
+
 function judgeStopped(container: Container, history: History, nowMs: number): Verdict {
   const { ExitCode: exitCode, FinishedAt } = container.State;
   const { error, failure, hasRestartPolicy } = containerStateOf(container);

@@ -147,9 +147,14 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
         const problems = await operation.containers.resume(ctx);
         // After the end of this operation, its containers would look like an update.
         await deps.definitions.capture(ctx, target.project);
-        // With `keepData`, the backups since then have the data that the user goes on with.
-        if (!operation.parameters.keepData)
-          await deps.tracker.noteRollback(ctx, target.project, target.createdAt);
+        // With `keepData`, the backups since then have the data that the user goes on with. So no time is
+        // given up, but a backup with the former software still follows.
+        const { keepData } = operation.parameters;
+        await deps.tracker.noteRollback(
+          ctx,
+          target.project,
+          keepData ? new Date().toISOString() : target.createdAt,
+        );
         if (problems.length > 0) askToRepeat(new AppError('conflict', problems.join('. Also, ')));
         noteEvent(deps, 'rollback', target, { keptAs: kept.name });
         rejectUnrestoredFiles(operation);

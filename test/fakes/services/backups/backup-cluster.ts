@@ -48,6 +48,8 @@ export class BackupCluster extends UndoCluster {
   readonly labels = new Map<string, Labels>();
   /** Replaces fields in the inspection of each volume. */
   volumeFields: JsonObject = {};
+  /** Adds fields to the state of each container. */
+  containerState: JsonObject = {};
   readonly imageLabels: Labels = {};
   hasImage = true;
   /** The files of both hosts. */
@@ -279,7 +281,7 @@ export class BackupCluster extends UndoCluster {
     const container = this.engines[node as Node].containers.get(key);
     return {
       Id: container?.id ?? key,
-      State: { Running: container?.isRunning },
+      State: { Running: container?.isRunning, ...this.containerState },
       Name: key,
       Image: 'sha256:2',
       Config,

@@ -139,20 +139,24 @@ it('a rollback mounts the former volume at the path, if a newer one has taken it
   expectOnlyOn('one');
 });
 
-it('a rollback notes the time that it has given up', async () => {
-  const { one } = cluster;
-  const { store, tracker } = one.tracking;
-  const request = {
-    project: 'shop',
-    onDisk: deploymentOf({ db: { image: 'db:1', binds: [`${PATH}:/data`] } }),
-  };
-  await one.process.call(() => tracker.change(ctx, 'shop', (now) => now));
-  const { snapshot } = await one.service.snapshot(ctx, { ...request, name: 'good' });
-  expect(await one.settled()).toMatchObject({ state: 'succeeded' });
-  const { operation } = await one.service.rollbacks.begin(ctx, { ...request, snapshot: 'good' });
-  expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
-  expect((await store.findState('shop'))?.rolledBack).toMatchObject([{ from: snapshot.createdAt }]);
-});
+it.each([false, true])(
+  'a rollback with keepData=%s notes the time that it has given up',
+  async (keepData) => {
+    const { one } = cluster;
+    const { store, tracker } = one.tracking;
+    const request = {
+      project: 'shop',
+      onDisk: deploymentOf({ db: { image: 'db:1', binds: [`${PATH}:/data`] } }),
+    };
+    await one.process.call(() => tracker.change(ctx, 'shop', (now) => now));
+    const { snapshot } = await one.service.snapshot(ctx, { ...request, name: 'good' });
+    expect(await one.settled()).toMatchObject({ state: 'succeeded' });
+    const { operation } = await one.service.rollbacks.begin(ctx, { ...request, snapshot: 'good', keepData });
+    expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
+    const spans = (await store.findState('shop'))?.rolledBack;
+    expect(spans?.map(({ from }) => from === snapshot.createdAt)).toEqual([!keepData]);
+  },
+);
 
 it('a disk inside of the path is a place of its own, which no backup has', async () => {
   const { disk, process, tracking } = cluster.one;

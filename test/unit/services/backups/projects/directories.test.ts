@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
+import { identityOf, tagsOf } from '../../../../../src/services/backups/format.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { WorkQueue } from '../../../../../src/lib/work-queue.js';
@@ -628,4 +629,37 @@ it('saves the other small directories if one of them cannot be read', async () =
   await checkOn(cluster, '2026-03-01');
   expect(daysOfSettings(cluster)).toBe('a01 c01');
   expect(cluster.reported).toEqual([expect.stringContaining('not /srv/shop/b: a file is unreadable')]);
+});
+
+it('follows the rollback of a project that has only the schedule of its volume, once', async () => {
+  const cluster = await start({ backup: 'daily:3' });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  vi.setSystemTime('2026-03-02T02:00:00Z');
+  await cluster.trackings.get('one')!.tracker.noteRollback(ctx, 'shop', '2026-03-01T22:00:00Z');
+  for (const minute of ['01', '02']) await checkAt(cluster, `2026-03-02T02:${minute}:00Z`);
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 02 02'));
+  expect(restoreOf(cluster)).toEqual({ times: Array(3).fill('02T02'), notes: [] });
+});
+
+it.each([
+  ['working', {}],
+  ['broken', { Health: { Status: 'unhealthy', FailingStreak: 3 } }],
+])('says of a project without protection that it is %s', async (health, state) => {
+  const cluster = await start({});
+  cluster.containerState = state;
+  await cluster.backUp('shop', { type: 'project' });
+  expect(cluster.restic.stored.map(({ backup }) => backup.health)).toEqual(Array(3).fill(health));
+});
+
+it('restores the files of all of 40 directories that were emptied at once', async () => {
+  const cluster = await start({});
+  const many = Array.from({ length: 40 }, (_, index) => `/srv/shop/data${String(index)}`);
+  cluster.binds.splice(0, 1, ...many);
+  for (const one of many) cluster.restic.directories.set(one, { '/content': 'x'.repeat(10_000) });
+  await backUpAt(cluster, '01');
+  cluster.restic.directories.clear();
+  await backUpAt(cluster, '02');
+  expect(restoreOf(cluster).times.filter((time) => time === '01T01')).toHaveLength(40);
+  const { backup: files } = cluster.restic.stored.at(-1)!;
+  expect(identityOf('project-shop', tagsOf(files))?.moreEmptied).toEqual(files.moreEmptied);
 });
