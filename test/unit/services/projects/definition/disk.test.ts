@@ -74,6 +74,13 @@ it('does not take a long chain of links for the path at which it begins', async 
 });
 
 describe('a file', () => {
+  it('is missing if nothing is where its path leads on the host', async () => {
+    link(`${CONFIG}/absolute`, '/srv/wiki/.env');
+    link(`${CONFIG}/dead`, 'none');
+    const files = ['/srv/wiki/.env', `${CONFIG}/absolute`, `${CONFIG}/dead`, '/srv/gone/.env'];
+    expect(await Promise.all(files.map((file) => disk.isMissing(file)))).toEqual([false, false, true, true]);
+  });
+
   it('has the real path of its content, also if `..` follows a link', async () => {
     write(`${CONFIG}/a${SECRET}`, 'own');
     fs.mkdirSync(at(`${CONFIG}/a/b/c/d`), { recursive: true });
