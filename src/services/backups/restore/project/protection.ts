@@ -44,7 +44,9 @@ export async function adoptProject(
 
   const name = parseProjectName(request.backup.name);
   let notes: string[] = [];
-  await deps.projects.changeState(ctx, name, (now) => {
+  await deps.projects.changeState(ctx, name, (before) => {
+    // The restore has filled a replaced local volume. The next inspection finds any other loss again.
+    const now = { ...before, losses: undefined };
     const { backup } = request;
     const rolledBack = afterReturnTo(backup.time, now.rolledBack ?? rolledBackIn(backup), new Date());
     if (now.protection) return isReturn ? { ...now, rolledBack } : now;

@@ -402,6 +402,13 @@ describe('a project', () => {
     expect(state.rolledBack).toMatchObject([{ from: request.backup.time }]);
   });
 
+  it('ends the problem of a local volume that an empty one has replaced', async () => {
+    const loss = { id: 'local volume db 1', kind: 'replaced volume', key: 'db', noticedAt: '' } as const;
+    state = stub<ProjectState>({ lineage: OWN, protection: protectionOf({}), losses: [loss] });
+    await adoptProject(ctx, deps, await backUpShop({ lineage: OWN, protection: protectionOf({}) }));
+    expect(state.losses).toBeUndefined();
+  });
+
   it('keeps the series and the schedules that it has on this host', async () => {
     const present = stub<ProjectState>({ lineage: OWN, protection: protectionOf({ backup: 'daily:30' }) });
     state = present;
