@@ -169,7 +169,7 @@ describe.skipIf(whyNoConda !== null)(`a copy of a project${whyNoConda ? `: ${why
       await untilOrders('shop', 'tea\nmilk');
       expect(await host.ok('exec', 'shop-web', 'cat', '/cache/file')).toBe('cached');
       expect(await shop.run('docker openebs project ls')).toMatch(
-        /^staging \(copy of shop, \d+ \w+ old\) +running/m,
+        /^staging .*running +shop \(\d+ \w+ old\)/m,
       );
       for (const command of [
         'project protect staging --yes',

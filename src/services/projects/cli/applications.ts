@@ -17,6 +17,11 @@ interface Column {
 /** Its text names another host, so it follows the column of the project's own. */
 const STANDBY = 'Standby';
 
+const ORIGINAL: Column = {
+  head: 'COPY OF',
+  textOf: ({ copiedAt, copyOf }) => (copyOf && copiedAt ? `${copyOf} (${timeSince(copiedAt)} old)` : '-'),
+};
+
 export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJson>[]> = async (
   { options },
   { admin, services },
@@ -31,8 +36,9 @@ export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJso
     );
   const titles = safeguardsOf(services, all).filter((title) => title !== COPIES);
   const columns: Column[] = [
-    { head: 'PROJECT', textOf: titleOf },
+    { head: 'PROJECT', textOf: ({ kind, name }) => (kind === 'project' ? name : `${name} (container)`) },
     { head: 'STATE', textOf: ({ state }) => state },
+    ...(all.some(({ copyOf }) => copyOf) ? [ORIGINAL] : []),
     ...titles.filter((title) => title !== STANDBY).map(columnOf),
     ...(status.nodes.nodes.length > 1 ? [{ head: 'HOST', textOf: ({ host }: ApplicationRow) => host }] : []),
     ...titles.filter((title) => title === STANDBY).map(columnOf),
@@ -48,11 +54,6 @@ export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJso
     options,
   );
 };
-
-function titleOf({ copiedAt, copyOf, kind, name }: ApplicationRow): string {
-  if (copyOf && copiedAt) return `${name} (copy of ${copyOf}, ${timeSince(copiedAt)} old)`;
-  return kind === 'project' ? name : `${name} (container)`;
-}
 
 function columnOf(title: string): Column {
   return { head: title.toUpperCase(), textOf: ({ safeguards }) => describeCell(safeguards[title]) };

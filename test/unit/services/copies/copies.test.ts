@@ -33,7 +33,7 @@ it('clones the present data or a snapshot, and removes all of a copy', async () 
   expect(await Promise.all(clones.map((name) => cluster.contentOf(name)))).toEqual(['newer', 'data']);
   expect(await cluster.snapshotsOf('db')).toEqual(before.snapshots);
   expect(cluster.disks.one.files.get('/srv/then/compose.yaml')).toContain(clones[1]);
-  expect(await cluster.openebs('project ls')).toMatch(/^then \(copy of shop, \d+ s old\)/m);
+  expect(await cluster.openebs('project ls')).toMatch(/^then +stopped +shop \(\d+ s old\)/m);
   expect(await cluster.openebs('project rm now then')).toContain('all files in /srv/now');
   expect(await stateOf(cluster)).toEqual(before);
 });
