@@ -87,17 +87,13 @@ export const dashboard: DashboardPart = {
 };
 
 function factsOn(report: ProjectReport | undefined): ApplicationFacts {
-  const {
-    isProtected = false,
-    placesWithoutUndo = [],
-    snapshotSchedule,
-    undoesUpdates = false,
-  } = report ?? {};
+  const { isProtected = false, placesWithoutUndo, snapshotSchedule, undoesUpdates = false } = report ?? {};
   // The records of its volumes can lag behind the schedule of the project.
   const schedule = scheduleOfAll([snapshotSchedule]);
   return {
     isProtected,
-    placesWithoutUndo,
+    // No host knows the places of a project that it does not follow, and an empty list would promise undo.
+    ...(placesWithoutUndo && { placesWithoutUndo }),
     undoesUpdates,
     ...(schedule !== null && { snapshotSchedule: schedule }),
   };

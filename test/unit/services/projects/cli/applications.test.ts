@@ -55,3 +55,9 @@ it('takes the schedule of a protected project, which the records of its volumes 
 it('says nothing about a protection that it could not read', async () => {
   expect(await listed([], {})).not.toHaveProperty('isProtected');
 });
+
+it('does not say that all places have undo if no host follows the project', async () => {
+  const row = await listed([], { '/v1/project-reports': { projects: [] } });
+  expect(row).toMatchObject({ isProtected: false });
+  expect(row).not.toHaveProperty('placesWithoutUndo');
+});
