@@ -15,7 +15,8 @@ const MOUNTS = [
   './empty:/m/empty',
   'queue:/m/queue',
 ];
-const DESCRIBE = `docker compose exec -T app sh -c 'cd /m; find . -mindepth 1 | sort | xargs stat -c "%n %a %u"; find . -type f | sort | xargs cat'`;
+const PLACES = 'conf app.ini empty /var/lib/docker/volumes/mail_queue/_data';
+const DESCRIBE = `find ${PLACES} -printf '%p %m %U\\n' | sort; grep -r . ${PLACES} | sort`;
 
 describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
   const it = createSequence();
@@ -50,6 +51,10 @@ describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
 
   it('share one snapshot, which plain restic restores', async () => {
     expect((await repository.run('restic list snapshots')).split('\n')).toHaveLength(2);
+    const jobs = await mail.run(`since=$(date +%s.%N); docker openebs backup create -p mail --repo main --yes
+      docker events --since $since --until $(date +%s.%N) -f event=start`);
+    // The ID of the repository, its list, the small mounts, and the Compose files.
+    expect(jobs.match(/name=openebs-job-restic/g)).toHaveLength(4);
     await repository.run('restic restore latest:/data --host directories-mail --target /var/lib/plain');
     expect(
       await mail.run('cd /var/lib/plain; cat mail_app.ini-*/app.ini mail_inner-*/key mail_queue/1'),
