@@ -10,6 +10,7 @@
  * file of a device, and not the capability to make one.
  *
  * The file system is mounted read-only, but its device is writable: the kernel must replay the journal of a volume that has crashed.
+ * Only a FILE on a read-only mount stays as it is. That is a snapshot, whose file system was frozen, so it needs no journal.
  * A volume that no container has used yet has no directory `data`, and perhaps no file system. Then /data is an empty directory with
  * OWNER, which has the form uid=0,gid=0,mode=755.
  */
@@ -26,6 +27,7 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 #include "confine.h"
@@ -103,13 +105,13 @@ int expose_file(const char *path, const char *name)
 }
 
 /* If the job of an exposed device has died, its number may belong to another volume now. Only the name proves that it does not. */
-static int open_copy(const char *word)
+static int open_copy(const char *word, int is_read_only)
 {
     char path[PATH_BYTES];
     struct loop_info64 info;
     int number, name_at = 0;
     if (sscanf(word, "loop:%d:%n", &number, &name_at) != 1 || name_at == 0)
-        return open(word, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+        return open(word, (is_read_only ? O_RDONLY : O_RDWR) | O_NOFOLLOW | O_CLOEXEC);
     const int device = open_loop(number, path);
     if (device < 0 || ioctl(device, LOOP_GET_STATUS64, &info) < 0)
         return -1;
@@ -145,7 +147,9 @@ static int mount_image(char **words)
 {
     char device[PATH_BYTES];
     const char *type = words[TYPE_WORD];
-    const int file = open_copy(words[FILE_WORD]);
+    struct statvfs disk;
+    const int is_read_only = statvfs(words[FILE_WORD], &disk) == 0 && (disk.f_flag & ST_RDONLY);
+    const int file = open_copy(words[FILE_WORD], is_read_only);
     if (file < 0)
         return fail("open its file");
     if (strcmp(words[STATE_WORD], "unformatted") == 0 && is_blank(file))
@@ -153,7 +157,9 @@ static int mount_image(char **words)
     if (attach(file, atoi(words[SECTOR_WORD]), "openebs-backup", device) < 0)
         return -1;
     /* The origin may be mounted on this host, with the same UUID. */
-    if (mount(device, "/mnt", type, MOUNT_FLAGS, strcmp(type, "xfs") == 0 ? "nouuid" : "") < 0)
+    char options[PATH_BYTES];
+    snprintf(options, sizeof options, "%s%s", strcmp(type, "xfs") == 0 ? "nouuid," : "", is_read_only ? "norecovery" : "");
+    if (mount(device, "/mnt", type, MOUNT_FLAGS, options) < 0)
         return fail("mount its file system");
     return expose_data(words[OWNER_WORD]);
 }

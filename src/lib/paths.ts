@@ -4,3 +4,8 @@ import path from 'node:path';
 export function isWithin(inner: string, outer: string): boolean {
   return outer !== '' && path.join(inner, '/').startsWith(path.join(outer, '/'));
 }
+
+/** Escapes a path for the patterns of restic and `find`. */
+export function literalPattern(file: string): string {
+  return file.replaceAll(/[\\[\]*?]/g, '\\$&');
+}

@@ -122,6 +122,10 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, pools:
       });
       return { file, [Symbol.asyncDispose]: () => Promise.resolve(void world.captures.delete(file)) };
     },
+    read(_ctx, { volumeId }, name, use) {
+      if (find(volumeId, name) === undefined) return Promise.reject(missingSnapshot(name));
+      return use(`/pool/${volumeId}@${name}/disk.img`);
+    },
     discard: ({ volumeId }, name) =>
       effect(`discard ${volumeId}`, () => world.captures.delete(`${volumeId}@${name}`)),
     async list({ pool, volumeId }) {

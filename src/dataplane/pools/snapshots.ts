@@ -72,6 +72,16 @@ export interface Snapshots {
    * @throws `unavailable` if the pool cannot be read or lacks its disk
    */
   list(replica: ReplicaKey): Promise<Snapshot[]>;
+  /**
+   * Calls `use` with the data of a snapshot, named as in `PrivateCopy`. It must not write to a path.
+   * @throws `not_found` if the snapshot is missing
+   */
+  read<Result>(
+    ctx: Ctx,
+    replica: ReplicaKey,
+    name: string,
+    use: (file: string) => Promise<Result>,
+  ): Promise<Result>;
   /** Deletes a snapshot. A missing one counts as deleted. The pool may get the space back later. */
   delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void>;
   /**

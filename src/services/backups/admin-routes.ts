@@ -19,9 +19,12 @@ import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
 import { browse, browseRequestShape } from './restore/browsing.js';
+import { planSetup, restoreSetup } from './restore/setup.js';
 import { planRestore } from './restore/plan.js';
 import type { Restores } from './restore/restores.js';
 import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
+import { versionsRequestShape } from './restore/versions/model.js';
+import { copyFromSnapshot, listVersions } from './restore/versions/versions.js';
 import type { Verifications } from './watch/verification.js';
 import { checkPath } from './restore/project/paths.js';
 import { rejectIfUsed } from './restore/project/directories.js';
@@ -243,7 +246,23 @@ export function restoreRoutes(ctx: Ctx, deps: BackupDeps, restores: Restores, pr
       input: restoreRequestShape,
       handle: (request) => planRestore(ctx, deps, request),
     }),
+    post('/v1/restores/setup-plan', {
+      input: restoreRequestShape,
+      handle: (request) => planSetup(ctx, deps, request),
+    }),
+    post('/v1/restores/setup', {
+      input: z.strictObject({ repository: z.string(), backup: backupShape }),
+      handle: async (request) => ({ notes: await restoreSetup(ctx, deps, request) }),
+    }),
     post('/v1/backup-files', { input: browseRequestShape, handle: (request) => browse(ctx, deps, request) }),
+    post('/v1/file-versions', {
+      input: versionsRequestShape,
+      handle: (request) => listVersions(ctx, deps, request),
+    }),
+    post('/v1/file-versions/copy', {
+      input: versionsRequestShape.extend({ snapshot: z.string(), target: z.string().startsWith('/') }),
+      handle: (request) => copyFromSnapshot(ctx, deps, request),
+    }),
     post('/v1/restores/project', {
       input: z.strictObject({ repository: z.string(), backup: backupShape }),
       handle: (request) => projects.read(ctx, request),

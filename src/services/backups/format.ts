@@ -14,6 +14,7 @@
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
  *   has the password can add one, so it never keeps a user from a backup.
  * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
+ * - `setup` in a description has the other repositories and the notifications, with their secrets.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
@@ -29,6 +30,7 @@ import {
   protectionShape,
   type Span,
 } from '../projects/front.js';
+import { setupShape } from './repositories/saved-setup.js';
 
 /** Where a backup has the files of its volume. */
 export const DATA_PATH = '/data';
@@ -56,10 +58,12 @@ export const SPARSE_LIST_TAG = 'sparse-list';
 
 const existingShape = z.object({
   cluster: z.string(),
+  /** Grows each time that the cluster gets older records back. Missing: 0. */
+  incarnation: z.int().optional(),
   lineages: z.array(z.string()),
   projects: z.array(z.string()),
 });
-/** The volumes and the projects that a cluster had at the time of a backup. Any other one was deleted. */
+/** The volumes and the projects that a cluster had at the time of a backup. */
 export type Existing = z.infer<typeof existingShape>;
 
 export const volumeDescriptionShape = z.object({
@@ -78,9 +82,10 @@ export const volumeDescriptionShape = z.object({
   allocatedBytes: z.number().optional(),
   /** The values of `backup` and `backup-verify` that applied to it, also those from the cluster's default. */
   schedules: z.record(z.string(), z.string()).optional(),
-  /** The kinds of services that the cluster called after a backup. Their URLs are in no backup. */
+  /** The kinds of services that the cluster called after a backup. */
   notifications: z.array(z.string()).optional(),
   existing: existingShape.optional(),
+  setup: setupShape.optional(),
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
@@ -127,6 +132,7 @@ const projectDescriptionShape = z.object({
   lineage: projectStateShape.shape.lineage.optional(),
   protection: protectionShape.optional(),
   existing: existingShape.optional(),
+  setup: setupShape.optional(),
   /** Where this node had the disks with its directories, and the disks inside of these. */
   disks: z.object({ node: z.string(), mountpoints: z.array(z.string()) }).optional(),
 });

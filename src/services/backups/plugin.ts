@@ -26,6 +26,7 @@ import { UPLOADS_DIRECTORY } from './making/open-uploads.js';
 import { backupMetrics, type BackupsHealth, projectBackupMetrics } from './metrics.js';
 import { listPlans } from './plan-list.js';
 import { createCatalog } from './repositories/catalog.js';
+import { serveReach } from './repositories/reach.js';
 import { createRepositories, type Repositories } from './repositories/repositories.js';
 import { RepositoryService } from './repositories/repository-service.js';
 import { AllowedRepositories } from './restic/allowed-repositories.js';
@@ -62,6 +63,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const projectRestores = new ProjectRestores(deps, restores);
     const verifications = new Verifications(deps);
     const catalog = createCatalog(ctx, deps);
+    serveReach(ctx, deps);
     const lostBackups = new LostBackups(deps, catalog);
     const rehearsals = new Rehearsals(deps);
     const rejectUnlessAllowed = async (name: string) =>

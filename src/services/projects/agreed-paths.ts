@@ -146,7 +146,7 @@ export function isLinkInBackup(project: Project, named: string): boolean {
   const target = changedPaths.find((change) => change.path === named)?.now ?? realPaths[named];
   if (target === undefined || !isInnerLink(project, named, target)) return false;
   return project.places
-    .filter(({ isLeftOut, source }) => isLeftOut && path.isAbsolute(source))
+    .filter(({ isLeftOut, isUnused, source }) => isLeftOut && !isUnused && path.isAbsolute(source))
     .every(({ source }) => !isWithin(named, source) && !isWithin(target, realPaths[source] ?? source));
 }
 

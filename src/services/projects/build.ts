@@ -36,6 +36,8 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
       ]);
       return observeObjects(ctx, deps, { project, members }, { required });
     },
+    listSnapshots: async (name) =>
+      (await store.list(name)).manifests.filter(({ state }) => state === 'complete'),
     findState: (name) => store.findState(name),
     changeState: (ctx, name, change) => tracker.change(ctx, name, change),
     isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),

@@ -13,6 +13,7 @@ export {
   type SavedVolume,
 } from './model/definition.js';
 export { type Deployment, deploymentShape, type Service } from './model/deployment.js';
+export type { Manifest } from './model/manifest.js';
 export { isProjectName, parseProjectName } from './model/name.js';
 export { type Place, placeShape } from './model/place.js';
 export type { Project } from './model/project.js';

@@ -5,6 +5,7 @@ import type { Container } from '../../docker/shapes.js';
 import type { ProjectExtension } from './extension.js';
 import type { ProjectRecord } from './hosts/records.js';
 import type { Definition, ProjectObjects } from './model/definition.js';
+import type { Manifest } from './model/manifest.js';
 import type { Project } from './model/project.js';
 import type { ProjectState } from './model/state.js';
 import type { Needs } from './preflight/needs.js';
@@ -76,6 +77,8 @@ export interface Projects {
   /** Completes a failover from this node: takes over the project's protection, and tells the user's URLs. */
   adopt(ctx: Ctx, name: string, from: string): Promise<void>;
 
+  /** Returns its complete snapshots, the oldest first. */
+  listSnapshots(name: string): Promise<Manifest[]>;
   /** Begins an operation. No service can begin a rollback: only a user can. */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /** @throws `not_found` */

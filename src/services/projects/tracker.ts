@@ -49,6 +49,7 @@ import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import { copySmallDirectories } from './places/small-directories.js';
+import { surveyOwnDirectories } from './places/survey.js';
 import { afterReturnTo } from './snapshots/history.js';
 import { inDirectory, type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
@@ -246,6 +247,7 @@ export class ProjectTracker {
   async placesOf(ctx: Ctx, definition: Omit<Definition, 'networks'>, state?: ProjectState): Promise<Place[]> {
     const {
       databases = {},
+      ownDirectories,
       protection,
       smallDirectories,
       unmountedLogs,
@@ -258,6 +260,7 @@ export class ProjectTracker {
     return placesOf({
       definition,
       databases,
+      ownDirectories,
       protection,
       smallDirectories,
       unmountedLogs,
@@ -295,8 +298,21 @@ export class ProjectTracker {
     if (state.protection && directory !== '')
       state = { ...state, protection: inDirectory(state.protection, directory) };
 
-    const scans = options.scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
+    const scans = new Map<string, Scan>();
+    if (options.scans || state.ownDirectories?.of !== directory) {
+      const facts = { deployment: definition.deployment, places };
+      const ownDirectories = await surveyOwnDirectories(
+        ctx,
+        this.#deps,
+        facts,
+        options.scans ? scans : undefined,
+      );
+      state = { ...state, ownDirectories };
+      places = await this.placesOf(ctx, definition, state);
+    }
     if (options.scans) {
+      const unmeasured = places.filter(({ source }) => scans.get(source)?.omitted === undefined);
+      for (const [source, scan] of await this.#scan(ctx, unmeasured)) scans.set(source, scan);
       const unmountedLogs = await findUnmountedLogs(ctx, engine, definition.containers, scans);
       state = { ...state, databases: databasesOf(scans), unmountedLogs };
     }

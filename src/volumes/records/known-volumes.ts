@@ -163,6 +163,11 @@ export class KnownVolumes {
     return this.#read(records.cluster, keys.cluster)?.id ?? null;
   }
 
+  /** Grows with each recovery, after which the records may be older than they were. */
+  incarnation(): number {
+    return this.#read(records.cluster, keys.cluster)?.incarnation ?? 0;
+  }
+
   targetsOn(node: string): TargetRecord[] {
     return this.targets().filter((target) => target.node === node);
   }

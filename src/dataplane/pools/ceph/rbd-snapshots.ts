@@ -23,7 +23,7 @@ import { howToEnlarge, lateError } from './client/ceph.js';
 import { clone, findSnapshots, requireSnapshot } from './clone.js';
 import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';
-import { unlessAbsent } from './rbd-pool.js';
+import { type RbdPool, unlessAbsent } from './rbd-pool.js';
 import type { RbdPools } from './rbd-pools.js';
 import { findOwn, nextSequence, rollBack } from './rollback.js';
 import { CAPTURE_PREFIX, type Temporaries } from './temporaries.js';
@@ -112,10 +112,36 @@ export class RbdSnapshots implements Snapshots {
 
   /** The copy is a clone, because the mount of a backup replays the journal. */
   async keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy> {
-    const { exports, pools, temporaries } = this.#parts;
+    const { pools } = this.#parts;
     const pool = pools.open(replica.pool, ctx);
     const capture = CAPTURE_PREFIX + this.#tagOf(replica, name);
     await Promise.all([verify(pool, replica), pools.requireSpace(pool.name)]);
+    const cloneTo = async (image: string) => {
+      await pool.clone(imageOf(replica.volumeId), capture, image);
+      await this.discard(replica, name);
+    };
+    return this.#privateCopy(pool, replica, cloneTo);
+  }
+
+  async read<Result>(
+    ctx: Ctx,
+    replica: ReplicaKey,
+    name: string,
+    use: (file: string) => Promise<Result>,
+  ): Promise<Result> {
+    const pool = this.#parts.pools.open(replica.pool, ctx);
+    const { image: origin, snapshots } = await findSnapshots(pool, replica);
+    const { rbdName } = requireSnapshot(snapshots, name);
+    await using copy = await this.#privateCopy(pool, replica, (image) => pool.clone(origin, rbdName, image));
+    return await use(copy.file);
+  }
+
+  async #privateCopy(
+    pool: RbdPool,
+    replica: ReplicaKey,
+    cloneTo: (image: string) => Promise<unknown>,
+  ): Promise<PrivateCopy> {
+    const { exports, pools, temporaries } = this.#parts;
     const tag = temporaries.newTag();
     const image = imageOf(replica.volumeId, 'private', tag);
     await using cleanUp = new AsyncDisposableStack();
@@ -123,8 +149,7 @@ export class RbdSnapshots implements Snapshots {
       temporaries.release(tag);
       return pools.open(pool.name).remove(image);
     });
-    await pool.clone(imageOf(replica.volumeId), capture, image);
-    await this.discard(replica, name);
+    await cloneTo(image);
     const { file } = cleanUp.use(await exports.asDevice(pool, image));
     const kept = cleanUp.move();
     return { file, [Symbol.asyncDispose]: () => kept.disposeAsync() };

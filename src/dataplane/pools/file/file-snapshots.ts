@@ -13,6 +13,7 @@ import type { Mounter } from '../../mounts/mounter.js';
 import {
   type CloneSource,
   missingCapture,
+  missingSnapshot,
   type PrivateCopy,
   type Progress,
   type ReplicaRollback,
@@ -27,7 +28,7 @@ import { clone } from './clone.js';
 import { CopySpeeds } from './copy-speeds.js';
 import { Defragmenter } from './defragmenter.js';
 import { type Copy, copyFile, type CopyRequest } from './keeper-jobs.js';
-import { BACKING_FILE, backingFile } from './layout.js';
+import { BACKING_FILE, backingFile, snapshotsDirectory } from './layout.js';
 import { requireDisk } from './pool-identity.js';
 import { checkPool, onPool, requireDirectory, XFS_MAGIC } from './pool-directory.js';
 import {
@@ -300,6 +301,19 @@ export class FileSnapshots implements Snapshots {
   async list(replica: ReplicaKey): Promise<Snapshot[]> {
     await requireDisk(this.#parts.paths, replica.pool);
     return readSnapshots(this.#parts.paths, replica);
+  }
+
+  read<Result>(
+    ctx: Ctx,
+    replica: ReplicaKey,
+    name: string,
+    use: (file: string) => Promise<Result>,
+  ): Promise<Result> {
+    const { paths } = this.#parts;
+    return this.#readers.run(directoryOf(paths, replica, name), ctx.signal, async () => {
+      if (!(await this.list(replica)).some((one) => one.name === name)) throw missingSnapshot(name);
+      return use(path.join(snapshotsDirectory(paths, replica), name, BACKING_FILE));
+    });
   }
 
   async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {

@@ -11,7 +11,8 @@ import { forShell } from '../../../lib/text.js';
 import type { FileListing, SavedContent } from '../restore/browsing.js';
 import type { RestoreRequest } from '../restore/restore-requests.js';
 import { prepareDirectory } from './restore/directory.js';
-import { READ_TIMEOUT_MS, readPoints } from './restore/request.js';
+import { readPoints } from './restore/request.js';
+import { READ_TIMEOUT_MS } from './restore/time-limit.js';
 import type { fileRowJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
@@ -99,18 +100,35 @@ export async function withFile<Result>(
   const { backup, found, saved } = listing;
   const name = listing.entries[0]?.path ?? backup.name;
   if (found?.type !== 'file') throw new Failure(exitCodes.failed, `${name} is no regular file`);
-  const { bavail, bsize } = await statfs(path.dirname(STAGING));
-  if (found.sizeBytes > (bavail * bsize) / 2)
-    throw new Failure(
-      exitCodes.failed,
-      `${name} has ${size(found.sizeBytes)}, too much to pass through ${path.dirname(STAGING)}: ` +
-        `run "docker openebs backup restore ${forShell(backup.name)} --path ${forShell(found.path)}" with --to and a new directory`,
-    );
-  const staging = await realpath(await mkdtemp(STAGING));
-  try {
+  const remedy = `run "docker openebs backup restore ${forShell(backup.name)} --path ${forShell(found.path)}" with --to and a new directory`;
+  return withStaging({ name, sizeBytes: found.sizeBytes, remedy }, async (staging) => {
     const file = await (saved ? writeSaved(saved, staging) : extract(context, listing, staging));
     const handle = await open(file, 'r');
     return await use(handle).finally(() => handle.close());
+  });
+}
+
+interface StagedFile {
+  readonly name: string;
+  readonly sizeBytes: number;
+  /** What to do if it is too large. */
+  readonly remedy: string;
+}
+
+/** Gives `use` a temporary directory that only root can enter. */
+export async function withStaging<Result>(
+  { name, remedy, sizeBytes }: StagedFile,
+  use: (staging: string) => Promise<Result>,
+): Promise<Result> {
+  const { bavail, bsize } = await statfs(path.dirname(STAGING));
+  if (sizeBytes > (bavail * bsize) / 2)
+    throw new Failure(
+      exitCodes.failed,
+      `${name} has ${size(sizeBytes)}, too much to pass through ${path.dirname(STAGING)}: ${remedy}`,
+    );
+  const staging = await realpath(await mkdtemp(STAGING));
+  try {
+    return await use(staging);
   } finally {
     await rm(staging, { recursive: true, force: true });
   }

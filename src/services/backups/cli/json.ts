@@ -75,6 +75,17 @@ export const newBackupsJson = object({
 
 export const fileRowJson = object({ path: string, type: string, sizeBytes: number, size: message });
 
+export const versionRowJson = object({
+  source: enumOf('snapshot', 'backup'),
+  id: string,
+  repository: maybe(string),
+  time: string,
+  type: string,
+  sizeBytes: number,
+  modifiedAt: maybe(string),
+  options: string,
+});
+
 export const releasedBackupsJson = object({ released: strings });
 
 export const defaultOptionsJson = object({ options: map(string) });

@@ -6,7 +6,7 @@ import { describeTime } from '../../../cli/point-in-time.js';
 import { quote } from '../../../lib/text.js';
 import type { BackupMessage } from '../admin-routes.js';
 import { runKeyOf } from '../runs.js';
-import { READ_TIMEOUT_MS } from './restore/request.js';
+import { READ_TIMEOUT_MS } from './restore/time-limit.js';
 import type { planJson, removedJson } from '../../../cli/json/common.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 

@@ -11,6 +11,7 @@ import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
+import { LEFTOVERS } from '../../../dataplane/user-files/large-trees.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { describePlace, jobMountOf, type Project, rejectChangedPaths } from '../../projects/front.js';
 import {
@@ -37,9 +38,6 @@ export interface Hold {
   readonly stopped: readonly SavedContainer[];
   readonly labeled: readonly Labeled[];
 }
-
-/** What the plugin leaves among the files of users. It has the same data a second time. */
-const LEFTOVERS = ['.openebs-originals', '*.from-openebs-*', '*.before-restore-*', '.openebs-restore-*'];
 
 export function directoriesOf({ description }: Pick<ReadProject, 'description'>): DirectoryPlace[] {
   return (description.places ?? []).filter((place): place is DirectoryPlace => place.backup !== undefined);
@@ -159,7 +157,7 @@ async function withPart<Result>(
  */
 async function excludesOf(
   { pathMounts }: BackupDeps,
-  { findOwnPaths, place, places }: DirectoryUpload,
+  { findOwnPaths, place, places, project }: DirectoryUpload,
   realPath: string,
 ): Promise<string[]> {
   if (place.kind === 'local volume') return [];
@@ -167,12 +165,13 @@ async function excludesOf(
     .filter((one) => (one.backup !== undefined || one.isLeftOut) && isWithin(one.source, place.source))
     .map(({ source }) => path.join(realPath, path.relative(place.source, source)));
   const mounted = pathMounts.all().map((one) => one.path);
-  const inside = [...others, ...mounted, ...(await findOwnPaths())].filter(
+  const omitted = (project.scans.get(place.source)?.omitted ?? []).map((one) => path.join(realPath, one));
+  const inside = [...others, ...omitted, ...mounted, ...(await findOwnPaths())].filter(
     (other) => other !== realPath && isWithin(other, realPath),
   );
   const literal = (other: string) =>
     path.join(DATA_PATH, path.relative(realPath, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
-  return [...inside.map(literal), ...LEFTOVERS];
+  return [...new Set(inside.map(literal)), ...LEFTOVERS];
 }
 
 /** Returns the real paths of the plugin's own directories, which no backup may contain. */

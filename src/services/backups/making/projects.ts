@@ -148,13 +148,17 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
 }
 
 /** True if a directory that backups read is on the disk at this path, or has it inside. */
-export function needsDisk({ places, state }: Project, mountpoint: string): boolean {
+export function needsDisk({ places, scans, state }: Project, mountpoint: string): boolean {
   const realPathOf = ({ source }: Place) => state.realPaths?.[source] ?? source;
-  const isLeftOut = places.some((place) => place.isLeftOut && isWithin(mountpoint, realPathOf(place)));
+  const leftOutOf = (place: Place) => [
+    ...places.filter((one) => one.isLeftOut && isWithin(one.source, place.source)).map(realPathOf),
+    ...(scans.get(place.source)?.omitted ?? []).map((one) => path.join(realPathOf(place), one)),
+  ];
+  const isInside = (place: Place) =>
+    isWithin(mountpoint, realPathOf(place)) && !leftOutOf(place).some((one) => isWithin(mountpoint, one));
   return places
     .filter((place) => isBackedUpInPlace(place) && place.kind !== 'local volume')
-    .map(realPathOf)
-    .some((one) => isWithin(one, mountpoint) || (isWithin(mountpoint, one) && !isLeftOut));
+    .some((place) => isWithin(realPathOf(place), mountpoint) || isInside(place));
 }
 
 /** The plugin mounts and unmounts its own disks, which no backup reads. */

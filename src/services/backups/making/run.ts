@@ -12,6 +12,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { repositoryNamesOf } from '../backup-plan.js';
 import { type Backup, emptiedTagsOf, formatSpans } from '../format.js';
 import type { Repository } from '../restic/restic.js';
+import { describeSetup } from '../restore/setup.js';
 import type { VolumeBackup } from '../watch/reports.js';
 import { describeLoss, reportEmptied } from './emptied.js';
 import { type ReadProject, readProject } from './projects.js';
@@ -202,6 +203,7 @@ async function uploadProject(
     files: filesOfProject({
       ...description,
       existing: listExisting(run.deps),
+      setup: await describeSetup(ctx, run.deps, repository),
       volumes: uploaded.map((one) => one.name),
       backups: [...uploaded, ...directories].map(({ id }) => id),
     }),

@@ -30,6 +30,7 @@ import {
 } from '../format.js';
 import type { BackupDeps } from '../deps.js';
 import { knownDefault } from '../records.js';
+import { describeSetup } from '../restore/setup.js';
 
 /** The labels and options that Docker stores for a volume. */
 type DockerFacts = Pick<VolumeDescription, 'labels' | 'dockerOptions'>;
@@ -129,6 +130,7 @@ async function uploadHere(
       schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
       notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
       existing: listExisting(deps),
+      setup: await describeSetup(ctx, deps, repository),
     };
     const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
     return deps.restic.backup(ctx, repository, {
@@ -146,7 +148,7 @@ export function listExisting({ clusterId, projects, records }: BackupDeps): Exis
   const names = [...new Set(projects.known().map(({ name }) => name))];
   const isWhole = records.current && records.unreadableVolumes().length === 0;
   if (!isWhole || lineages.length + names.length > MAX_LISTED) return undefined;
-  return { cluster: clusterId, lineages, projects: names };
+  return { cluster: clusterId, incarnation: records.incarnation(), lineages, projects: names };
 }
 
 /** Returns what the backup of a project contains. */

@@ -2,6 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { parseJson } from '../../../lib/json.js';
+import { literalPattern } from '../../../lib/paths.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import { type Backup, DATA_PATH, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
@@ -25,12 +26,14 @@ import {
 } from './data-commands.js';
 import { failureOf, isFailedRemoval, isFullAt, repositoryError } from './failures.js';
 import type { RepositoryLocks } from './locks.js';
-import { parseDamagedIds, parseEntries, type ResticSummary, restoreStatus, sizesOf } from './messages.js';
+import { parseDamagedIds, parseEntries, parseFound, type ResticSummary, restoreStatus, sizesOf } from './messages.js';
 import {
   type BackupEntry,
   type BackupRequest,
   type CheckRequest,
   type FileRequest,
+  type FindRequest,
+  type FoundFile,
   hasProblem,
   type ListOptions,
   NoRoomError,
@@ -275,6 +278,31 @@ export class JobRestic implements Restic {
     const top = part === undefined ? DATA_PATH : pathInPart(part, DATA_PATH);
     const command = { words: ['ls', '--json', '--', snapshotId, ...paths.map((one) => pathBelow(top, one))] };
     return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES), top);
+  }
+
+  async find(ctx: Ctx, repository: Repository, { ids, paths }: FindRequest): Promise<FoundFile[]> {
+    const found: FoundFile[] = [];
+    for (let first = 0; first < ids.length; first += LIST_BATCH) {
+      const batch = ids.slice(first, first + LIST_BATCH);
+      const shared = await this.#readShared(ctx, repository, batch);
+      const parts = new Map(shared.backups().map((one) => [one.id, one]));
+      const wanted = batch.flatMap((id) => {
+        const part = parts.get(id);
+        const snapshot = part ? shared.snapshotIdOf(part) : id;
+        return paths.map((path) => ({ id, path, snapshot, there: part ? pathInPart(part.name, path) : path }));
+      });
+      const snapshots = new Set(wanted.map(({ snapshot }) => `--snapshot=${snapshot}`));
+      const patterns = new Set(wanted.map(({ there }) => literalPattern(there)));
+      const command = { words: ['find', '--json', ...snapshots, '--', ...patterns] };
+      // restic also lists all that is below a directory.
+      const all = parseFound(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+      const byPlace = new Map(all.map((one) => [one.id + one.path, one]));
+      for (const { id, path, snapshot, there } of wanted) {
+        const file = byPlace.get(snapshot + there);
+        if (file) found.push({ ...file, id, path });
+      }
+    }
+    return found;
   }
 
   async check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void> {

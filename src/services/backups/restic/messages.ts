@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { parseJson } from '../../../lib/json.js';
 import { type Backup, DATA_PATH } from '../format.js';
-import type { BackupEntry } from './restic.js';
+import type { BackupEntry, FoundFile } from './restic.js';
 
 /** restic leaves out numbers that are 0. */
 const count = z.number().default(0);
@@ -87,4 +87,22 @@ export function parseEntries(text: string, top = DATA_PATH): BackupEntry[] {
       ? [{ path: data.path.slice(top.length), type: data.type, sizeBytes: data.size }]
       : [];
   });
+}
+
+const match = z.object({ path: z.string(), type: z.string(), size: count, mtime: time });
+const findings = z.array(z.object({ snapshot: id, matches: z.array(match) }));
+
+/** Reads the answer to `find`. */
+export function parseFound(text: string): FoundFile[] {
+  return findings
+    .parse(parseJson(text))
+    .flatMap(({ matches, snapshot }) =>
+      matches.map(({ mtime, path, size, type }) => ({
+        id: snapshot,
+        path,
+        type,
+        sizeBytes: size,
+        modifiedAt: mtime,
+      })),
+    );
 }

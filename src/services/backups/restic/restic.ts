@@ -157,6 +157,19 @@ export interface BackupEntry {
   readonly sizeBytes: number;
 }
 
+export interface FindRequest {
+  readonly ids: readonly string[];
+  /** Literal paths in the backups, such as `/data/file`. */
+  readonly paths: readonly string[];
+}
+
+/** What one backup has at one of the paths of a `FindRequest`. */
+export interface FoundFile extends BackupEntry {
+  readonly id: string;
+  /** RFC 3339. */
+  readonly modifiedAt: string;
+}
+
 /** Names one file in a backup. */
 export interface FileRequest {
   readonly id: string;
@@ -207,6 +220,8 @@ export interface Restic {
    * in it.
    */
   listFiles(ctx: Ctx, repository: Repository, id: string, paths: readonly string[]): Promise<BackupEntry[]>;
+  /** Looks for paths in many backups at once. */
+  find(ctx: Ctx, repository: Repository, request: FindRequest): Promise<FoundFile[]>;
   /** Checks that the repository has everything that any of its backups needs. */
   check(ctx: Ctx, repository: Repository, request: CheckRequest): Promise<void>;
   /**

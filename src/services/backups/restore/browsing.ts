@@ -83,7 +83,7 @@ async function browseChosen(
   const places = (description.places ?? []).filter((place) => backupOf(backupNameIn(place)));
   // A file in a place comes from that place, to which a restore can also return it.
   const saved = savedFilesOf(description).filter(
-    ({ entry }) => !places.some((place) => isWithin(entry.path, ownPathOf(place))),
+    ({ entry }) => !places.some((place) => !place.isUnused && isWithin(entry.path, ownPathOf(place))),
   );
   if (typed === undefined) {
     const entries = places.map((place) => ({

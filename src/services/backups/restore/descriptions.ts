@@ -39,8 +39,10 @@ export interface OpenBackup {
   readonly backup: Backup;
 }
 
-/** Options become a part of the record of an operation. */
-const MAX_VOLUME_BYTES = 64 * 1024;
+/** The set-up in it can have several keys and certificates. */
+const MAX_VOLUME_BYTES = 2 ** 20;
+/** The rest becomes a part of the record of an operation. */
+const MAX_RECORDED_BYTES = 64 * 1024;
 /** A project has up to 2 MiB of files, in base64, and the configuration of its containers. */
 const MAX_PROJECT_BYTES = 16 * 2 ** 20;
 
@@ -53,8 +55,13 @@ export async function openBackup(
   return { restic, repository: await repositories.get(ctx, repository), backup };
 }
 
-export function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
-  return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeFormat);
+export async function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
+  const description = await read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeFormat);
+  if (JSON.stringify({ ...description, setup: undefined }).length <= MAX_RECORDED_BYTES) return description;
+  throw new AppError(
+    'conflict',
+    `${VOLUME_FILE} in backup ${open.backup.id.slice(0, 8)} is too large: choose an earlier backup with --at`,
+  );
 }
 
 export function readProjectDescription(ctx: Ctx, open: OpenBackup): Promise<ProjectDescription> {

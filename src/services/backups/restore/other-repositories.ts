@@ -6,6 +6,7 @@ import { lineageOf } from '../backup-plan.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { newerBackups, backupSubjectOf, wantsAll } from './choice.js';
+import type { Witness } from './deleted.js';
 import type { RestoreRequest } from './restore-requests.js';
 import type { BackupDeps } from '../deps.js';
 
@@ -13,6 +14,10 @@ import type { BackupDeps } from '../deps.js';
 export interface NewerBackups {
   /** The `backupSubjectOf` each backup that is newer in another repository. */
   readonly newer: string[];
+  /** With `isOneOfAll`: the names of those that the command reads next. */
+  readonly repositories: string[];
+  /** With `isOneOfAll`: all that they have. */
+  readonly witnesses: Witness[];
   readonly notes: string[];
   readonly problems: string[];
 }
@@ -35,8 +40,9 @@ export async function searchOtherRepositories(
   backups: readonly Backup[],
 ): Promise<NewerBackups> {
   const { records, repositories, restic } = deps;
-  const found: NewerBackups = { newer: [], notes: [], problems: [] };
-  if (request.repository !== undefined || (request.ids.length > 0 && !wantsAll(request))) return found;
+  const found: NewerBackups = { newer: [], repositories: [], witnesses: [], notes: [], problems: [] };
+  const isNamed = request.repository !== undefined && !request.isOneOfAll;
+  if (isNamed || (request.ids.length > 0 && !wantsAll(request))) return found;
   const isLeftAlone = ({ lineage, name }: Backup) => {
     const volume = records.readableVolume(name);
     return wantsAll(request) && volume !== null && lineageOf(volume) === lineage;
@@ -53,6 +59,13 @@ export async function searchOtherRepositories(
       });
     const newer = newerBackups(backups, withoutSameRound(listed, backups), request);
     found.newer.push(...newer.map(backupSubjectOf));
+    // Any host can write the record of a repository, so only root's word makes it a source.
+    const isSource = request.isOneOfAll === true && (await deps.allowed.isAllowed(other.url));
+    if (isSource) found.witnesses.push(...listed.map((backup) => ({ repository: other, backup })));
+    if (isSource && backups.length > 0) {
+      if (newer.length > 0) found.repositories.push(other.name);
+      continue;
+    }
     const needed = newer.filter((one) => one.type !== 'project' && !isLeftAlone(one));
     const text =
       `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(backupSubjectOf))}: ` +

@@ -1,6 +1,7 @@
 /** Finds the place of a project that has a path, in any of the forms that users know it by. Pure. */
 import { posix } from 'node:path';
 import { AppError } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
 import { few, quote } from '../../../lib/text.js';
 import { mountPathOf } from '../../projects/front.js';
 import type { SavedPlace } from '../format.js';
@@ -37,6 +38,9 @@ export function ownPathOf(place: SavedPlace): string {
 export function findPath(places: readonly SavedPlace[], { directories, typed }: PathQuery): FoundPath {
   const onHost = directories.map((directory) => posix.resolve(directory, typed));
   const asTyped = [posix.normalize(typed)];
+  // Each relative path could be in the project's own directory, also `SERVICE:PATH`. So that comes last.
+  const isOwn = ({ kind, source }: SavedPlace) =>
+    kind === 'project files' && isWithin(directories.at(-1) ?? '/', source);
   const matchesOf = (paths: readonly string[], rootsOf: (place: SavedPlace) => string[]) =>
     places.flatMap((place) =>
       rootsOf(place).flatMap((root) =>
@@ -47,11 +51,12 @@ export function findPath(places: readonly SavedPlace[], { directories, typed }: 
     );
   const matches =
     [
-      ...onHost.map((path) => matchesOf([path], (place) => [ownPathOf(place)])),
+      ...onHost.map((path) => matchesOf([path], (place) => (isOwn(place) ? [] : [ownPathOf(place)]))),
       matchesOf(asTyped, ({ mounts, source }) => [
         source,
         ...mounts.flatMap(({ service, target }) => [target, `${service}:${target}`]),
       ]),
+      ...onHost.map((path) => matchesOf([path], (place) => [ownPathOf(place)])),
     ].find((some) => some.length > 0) ?? [];
   const longest = Math.max(...matches.map(({ root }) => root.length));
   const [found, ...others] = matches.filter(({ root }) => root.length === longest);

@@ -20,7 +20,7 @@ import type { PlannedRestore, RestorePlan, RestoreRequest } from './restore-requ
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
-import { withoutDeleted } from './deleted.js';
+import { withoutDeleted, type Witness } from './deleted.js';
 import { searchOtherRepositories } from './other-repositories.js';
 import { planVolume } from './volume-plan.js';
 
@@ -31,10 +31,17 @@ import { planVolume } from './volume-plan.js';
 export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRequest): Promise<RestorePlan> {
   await rejectUnknownHostOrPool(ctx, deps, request);
   const repository = await repositoryFor(ctx, deps, request);
-  const current = await chooseCurrentBackups(ctx, deps, request, repository);
+  const { otherRepositories, witnesses, ...current } = await chooseCurrentBackups(
+    ctx,
+    deps,
+    request,
+    repository,
+  );
   // No snapshot that is added later may change what an ID restores.
   const skipsDeleted = wantsAll(request) && request.ids.length === 0;
-  const chosen = skipsDeleted ? await withoutDeleted(ctx, deps.restic, repository, current) : current;
+  const chosen = skipsDeleted
+    ? await withoutDeleted(ctx, deps.restic, { repository, witnesses }, current)
+    : current;
   const planning = { request, repository, operations: await deps.operations.running(ctx) };
   const restores: PlannedRestore[] = [];
   const present: string[] = [];
@@ -54,7 +61,22 @@ export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRe
     ...chosen.notes,
     ...present.map((name) => `volume ${name} exists already, and stays as it is`),
   ];
-  return { repository: repository.name, restores, present, projects, directories, notes, problems };
+  return {
+    repository: repository.name,
+    restores,
+    present,
+    projects,
+    directories,
+    otherRepositories,
+    notes,
+    problems,
+  };
+}
+
+export interface CurrentBackups extends ChosenBackups {
+  readonly otherRepositories: readonly string[];
+  /** The backups up to the time of the request, in all repositories. */
+  readonly witnesses: readonly Witness[];
 }
 
 /** Leaves out what has a newer backup in another repository, unless the user has named it. */
@@ -63,7 +85,7 @@ export async function chooseCurrentBackups(
   deps: BackupDeps,
   request: RestoreRequest,
   repository: Repository,
-): Promise<ChosenBackups> {
+): Promise<CurrentBackups> {
   const { projects, records, restic } = deps;
   const { project } = request;
   const { backups: candidates, ids } = await findCandidates(ctx, restic, repository, request);
@@ -89,6 +111,10 @@ export async function chooseCurrentBackups(
     directories: chosen.directories,
     notes: [...chosen.notes, ...elsewhere.notes],
     notesOnDefects: chosen.notesOnDefects,
+    otherRepositories: elsewhere.repositories,
+    witnesses: [...complete.map((backup) => ({ repository, backup })), ...elsewhere.witnesses].filter(
+      ({ backup }) => Date.parse(backup.time) <= (request.atMs ?? Infinity),
+    ),
     problems: [...chosen.problems, ...elsewhere.problems],
   };
 }

@@ -7,6 +7,8 @@ import { type Backup, backupShape, type SavedPlace } from '../format.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
+  /** The repository is one of several that `--all` reads in turn, so it yields to newer backups elsewhere. */
+  isOneOfAll: z.literal(true).optional(),
   /** Without a volume and a project, the user wants everything. */
   volume: z.string().optional(),
   project: z.string().optional(),
@@ -54,6 +56,8 @@ export interface RestorePlan {
   readonly projects: readonly Backup[];
   /** The backups of their directories and local volumes. The command chooses those that a project needs. */
   readonly directories: readonly Backup[];
+  /** With `isOneOfAll`: the repositories that have what it leaves out. */
+  readonly otherRepositories?: readonly string[];
   readonly notes: readonly string[];
   /** What it leaves out although the user has asked for it, and why. */
   readonly problems: readonly string[];

@@ -5,10 +5,12 @@ import { notificationKinds } from '../../../cluster/notifications/notification-k
 import type { OperationKind } from '../../../operations/operation.js';
 import type { PopulatingKind, PopulatingRequest } from '../../../operations/populating/populating-kind.js';
 import { hasName } from '../../../cluster/scheduler/built-in.js';
+import { chooseHost, isPlaced, readNewVolume } from '../../../volumes/placement.js';
 import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { lostSchedulesOf, parseSchedules } from '../backup-plan.js';
+import { canReach } from '../repositories/reach.js';
 import type { VolumeDescription } from '../format.js';
-import { openBackup, readVolumeDescription, recreationOf } from './descriptions.js';
+import { openBackup, readVolumeDescription, type Recreation, recreationOf } from './descriptions.js';
 import { type Extraction, extractionKind, restoreKind, type RestoreSource } from './restore-kinds.js';
 import type { BeginRequest, BegunRestore, PlannedRestore, RestoreRequest } from './restore-requests.js';
 import { knownDefault } from '../records.js';
@@ -84,11 +86,31 @@ export class Restores {
     const ofPool = isElsewhere
       ? [`volume ${volume} is in pool ${pool}, because its host has no pool ${INSTANT_POOL}`]
       : [];
+    const options = await this.#onHostWithRepository(ctx, volume, creation.options, repository);
     return {
-      population: { volume, source, target: { isNew: true, ...creation } },
+      population: { volume, source, target: { isNew: true, ...creation, options } },
       replacesLost: lostWith !== undefined,
       notes: [...notes, ...ofPool, ...lostSettings],
     };
+  }
+
+  /**
+   * The host that stores a new volume also downloads it, and the scheduler knows nothing of repositories.
+   * This host has just read that one.
+   */
+  async #onHostWithRepository(
+    ctx: Ctx,
+    volume: string,
+    options: Recreation['options'],
+    repository: string,
+  ): Promise<Recreation['options']> {
+    const { node: here, records } = this.#deps;
+    if ('node' in options || records.nodeRecords().length < 2) return options;
+    const wanted = readNewVolume(ctx, this.#deps, volume, options);
+    if (!isPlaced(this.#deps, wanted)) return options;
+    const chosen = await chooseHost(ctx, this.#deps, wanted, new Map());
+    const isUsable = chosen === here || (await canReach(ctx, this.#deps, chosen, repository));
+    return { ...options, node: isUsable ? chosen : here };
   }
 
   /** A volume that had instant snapshots gets them again. Undefined: the description decides. */
@@ -137,8 +159,8 @@ export class Restores {
   }
 
   /**
-   * Reports the settings of the former cluster that this one lacks. It does not apply them, because they
-   * would affect other volumes too.
+   * Reports the settings of the former cluster that this one lacks. Only `--all` applies them (setup.ts),
+   * because they affect other volumes too.
    */
   async #noteLostSettings(
     ctx: Ctx,
@@ -170,7 +192,7 @@ export class Restores {
     for (const kind of notificationKinds.filter((one) => description.notifications?.includes(one)))
       if (await notifications.noteFormer(ctx, kind))
         notes.push(
-          `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs notify add ${kind}`,
+          `the backups were reported to ${kind}, for which this cluster has no URL. To set it again: docker openebs notify add ${kind}`,
         );
     return notes;
   }

@@ -71,8 +71,8 @@ export function notesOnProject({ gaps, name, notes, problems, protection }: Proj
   ];
 }
 
-export function usersOf({ kind, mounts }: Place): string {
-  if (mounts.length === 0) return kind === 'project files' ? 'a build' : '-';
+export function usersOf({ isUnused, kind, mounts }: Place): string {
+  if (mounts.length === 0) return kind === 'project files' && !isUnused ? 'a build' : '-';
   return few(
     mounts.map(({ service, target }) => `${service}:${target}`),
     2,
@@ -97,6 +97,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
     'inner disk': ['no', 'GAP: a disk in a volume'],
     definition: ['-', 'with its files'],
     'project files': ['no', 'in place'],
+    'unsaved files': ['no', 'GAP: not saved'],
     'read-only': ['-', 'no: it is only read'],
     'missing file': ['no', 'GAP: not found'],
     'unparsed file': ['no', 'GAP: not parsed'],

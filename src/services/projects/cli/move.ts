@@ -51,10 +51,13 @@ export const moveProject: Run<ProjectMoveOptions, JsonOf<typeof movedProjectJson
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;
   printLines(context, [...notes, start]);
-  await followMove(context, operation);
+  const { remarks } = await followMove(context, operation);
   return {
     ...output,
-    notes: [`from now on, run Compose for ${project} on host ${host}, or with "docker --context openebs"`],
+    notes: [
+      ...remarks,
+      `from now on, run Compose for ${project} on host ${host}, or with "docker --context openebs"`,
+    ],
   };
 };
 

@@ -14,7 +14,9 @@ export const placeShape = z.object({
    * - `directory`: a path of the host to which a container can write. It can also be a single file.
    * - `inner disk`: a disk or a share that is mounted inside of a volume, at the volume's path.
    * - `definition`: a small read-only path. The definition has its files.
-   * - `project files`: a build context, or a large read-only path in the directory of the project.
+   * - `project files`: the directory of the project, its git checkout, a build context, or a large read-only
+   *   path in that directory.
+   * - `unsaved files`: what backups leave out of that directory or checkout, such as a large archive.
    * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
    * - `missing file`: the definition should have it, and does not.
    * - `unparsed file`: it has an error or exceeds a limit, so the definition may lack what it names.
@@ -30,6 +32,7 @@ export const placeShape = z.object({
     'inner disk',
     'definition',
     'project files',
+    'unsaved files',
     'read-only',
     'missing file',
     'unparsed file',
@@ -59,6 +62,8 @@ export const placeShape = z.object({
   stopsForBackup: z.boolean(),
   /** Only services without a container mount it, such as those with a profile. So it may not exist. */
   isOnlyDeclared: z.boolean().optional(),
+  /** It is in the directory or the checkout of the project, and neither a container nor a build uses it. */
+  isUnused: z.boolean().optional(),
   /** Why no backup has it, or all of it. */
   reason: z.string().optional(),
 });

@@ -71,6 +71,18 @@ const spanShape = z.object({ from: z.iso.datetime(), to: z.iso.datetime() });
 /** The time after `from`, and up to `to`. */
 export type Span = z.infer<typeof spanShape>;
 
+const ownDirectoriesShape = z.object({
+  /** The directory that the project had then. */
+  of: z.string(),
+  /** That one, and its git checkout, unless they are other places. */
+  paths: z.array(z.string()),
+  /** What no backup has of them, each with a clause that says why. */
+  unsaved: z.array(z.object({ path: z.string(), reason: z.string() })),
+});
+
+/** The directories that have the files of a project which nothing mounts. */
+export type OwnDirectories = z.infer<typeof ownDirectoriesShape>;
+
 const hexId = z.string().regex(/^[0-9a-f]{32}$/);
 
 export const projectStateShape = z.object({
@@ -103,6 +115,8 @@ export const projectStateShape = z.object({
   losses: z.array(lossShape).optional(),
   /** The IDs of the losses that root has accepted. */
   acceptedLosses: z.array(z.string()).optional(),
+  /** As of the last scan (places/survey.ts). */
+  ownDirectories: ownDirectoriesShape.optional(),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
 });

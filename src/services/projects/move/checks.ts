@@ -17,11 +17,12 @@ import { isOnEveryHost } from '../preflight/needs.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
 import { Packer } from '../sending/packer.js';
+import { type DirectoriesPlan, planOwnDirectories } from './own-directories.js';
 import { type PathPlan, composeFilesOf, planPaths, withSmallDirectories, withSystemFiles } from './paths.js';
 import { preflightRoute, type Answer } from '../sending/routes.js';
 
 /** What a project would find on another host. */
-export interface MoveCheck extends PathPlan {
+export interface MoveCheck extends PathPlan, DirectoriesPlan {
   /** The volumes of other drivers that its containers would create there. */
   readonly newVolumes: string[];
   readonly realPaths: RealPaths;
@@ -90,7 +91,14 @@ export async function checkOwnHost(ctx: Ctx, deps: ProjectDeps, definition: Defi
     await deps.pathMounts.rejectMountsBelow(volume.name);
     findings.push(...(await checkUsers(ctx, { deps, definition }, volume)));
   }
-  return { findings, newVolumes: [], mountedCopies: [], composeCopies: [], realPaths: {} };
+  return {
+    findings,
+    newVolumes: [],
+    mountedCopies: [],
+    composeCopies: [],
+    directoryCopies: [],
+    realPaths: {},
+  };
 }
 
 function checkUntrustedFiles({ deployment, project }: Definition): PreflightFinding[] {
@@ -127,6 +135,7 @@ async function askHost(
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
   const pathPlan = planPaths(paths, answer, host);
+  const own = await planOwnDirectories(ctx, deps, definition, answer.differentPaths.length === 0);
   const findings = [
     ...problems.map(blocker),
     ...answer.blockers.map(({ code, text }) =>
@@ -134,12 +143,13 @@ async function askHost(
     ),
     ...checkSnapshots(project, host, answer),
     ...pathPlan.findings,
+    ...own.findings,
   ];
   if (composeFiles.size === 0)
     findings.push(
       note(`its Compose files are not on host ${deps.records.nodeName(deps.node)}, so they are not copied`),
     );
-  return { ...pathPlan, findings, realPaths: packer.realPaths };
+  return { ...pathPlan, ...own, findings, realPaths: packer.realPaths };
 }
 
 function checkSnapshots(

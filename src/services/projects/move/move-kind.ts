@@ -35,6 +35,7 @@ import { sendImages, withImageIds } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
+import { sendDirectory } from '../sending/own-directories.js';
 import { pathsRoute, projectPathsOf } from '../sending/path-mounts.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, volumesRoute } from '../sending/routes.js';
@@ -341,7 +342,11 @@ async function handOver(ctx: Ctx, deps: ProjectDeps, operation: Running): Promis
     from: deps.node,
     to: parameters.node,
   });
-  await operation.saveCheckpoint(ctx, { uncopied: await copyComposeFiles(ctx, deps, plan) });
+  const uncopied = [
+    ...(await copyComposeFiles(ctx, deps, plan)),
+    ...(await copyDirectories(ctx, deps, plan, operation)),
+  ];
+  await operation.saveCheckpoint(ctx, { uncopied });
   await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));
 }
 
@@ -401,6 +406,27 @@ async function copyComposeFiles(
       if (ctx.signal.aborted || isTemporary(reason)) throw reason;
       problems.push(`${path} (${AppError.from(reason).message.trim()})`);
     }
+  return problems;
+}
+
+/** The project runs without these files, so they are no part of its stop. Returns as `copyComposeFiles`. */
+async function copyDirectories(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  plan: Plan,
+  operation: Running,
+): Promise<string[]> {
+  const { definition, directoryCopies = [], node } = plan;
+  const [notes, problems]: [string[], string[]] = [[], []];
+  for (const copy of directoryCopies)
+    try {
+      await deps.hosts.copyParents(ctx, node, `${copy.path}/.git`);
+      notes.push(...(await sendDirectory(ctx, deps, { node, project: definition.project }, copy)));
+    } catch (reason) {
+      if (ctx.signal.aborted || isTemporary(reason)) throw reason;
+      problems.push(`${copy.path} (${AppError.from(reason).message.trim()})`);
+    }
+  if (notes.length > 0) await operation.remark(ctx, ...notes);
   return problems;
 }
 

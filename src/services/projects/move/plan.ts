@@ -11,6 +11,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { PreflightFinding } from './findings.js';
 import { type Definition, definitionShape } from '../model/definition.js';
 import { checkHost, checkOwnHost } from './checks.js';
+import { directoryCopyShape } from '../sending/own-directories.js';
 import { Format } from '../../../lib/formats/format.js';
 
 /** The name of the kind of operation. */
@@ -37,6 +38,7 @@ const planShape = z.object({
   notes: z.array(z.string()),
   mountedCopies: z.array(z.string()),
   composeCopies: z.array(z.string()),
+  directoryCopies: z.array(directoryCopyShape).optional(),
   /** Where the check has found them. This host may forget the project before it has copied the last one. */
   realPaths: z.record(z.string(), z.string()).readonly(),
   newVolumes: z.array(z.string()),

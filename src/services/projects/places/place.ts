@@ -55,6 +55,13 @@ function describeGap(project: string, place: Place): Finding | null {
   const missing = `no backup has ${name}, because ${reason}`;
   if (kind === 'foreign volume' || kind === 'inner disk')
     return wrong('gap-not-backed-up', object, missing, advice`back it up in another way. ${accept}`);
+  if (kind === 'unsaved files')
+    return wrong(
+      'gap-not-backed-up',
+      object,
+      missing,
+      advice`to back it up anyway: ${protect('--keep', key)}. ${accept}`,
+    );
   if (kind === 'missing file')
     return wrong('gap-not-backed-up', object, missing, advice`put it on the host of the project. ${accept}`);
   if (kind === 'untrusted path')

@@ -10,6 +10,7 @@ import { type DeclaredMount, unparsedFilesOf, UNTRUSTED } from '../model/deploym
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { Place, PlaceMount } from '../model/place.js';
 import type { ProjectState } from '../model/state.js';
+import { placesOfOwnDirectories } from './own-directories.js';
 
 /** What the labels of a service say about its data. */
 export interface ServiceLabels {
@@ -21,7 +22,7 @@ export interface ServiceLabels {
 /** All that decides about the places of a project. */
 export interface PlaceFacts extends Pick<
   ProjectState,
-  'databases' | 'protection' | 'smallDirectories' | 'unmountedLogs'
+  'databases' | 'ownDirectories' | 'protection' | 'smallDirectories' | 'unmountedLogs'
 > {
   readonly definition: Omit<Definition, 'networks'>;
   /** By service. */
@@ -80,14 +81,14 @@ export function placesOf(facts: PlaceFacts): Place[] {
     mounts: [],
     reason,
   }));
+  const used = [...ofVolumes, ...ofPaths, ...contexts];
+  const { ownDirectories, protection = { excluded: [], kept: [] } } = facts;
+  const unused =
+    ownDirectories?.of === deployment.source.directory
+      ? placesOfOwnDirectories(ownDirectories, protection, used)
+      : [];
   const all = [
-    ...mergeByKey([
-      ...ofVolumes,
-      ...ofPaths,
-      ...contexts,
-      ...missingFilesOf(facts),
-      ...acceptedFilesOf(facts),
-    ]),
+    ...mergeByKey([...used, ...unused, ...missingFilesOf(facts), ...acceptedFilesOf(facts)]),
     ...ofVolumes.flatMap((volume) => innerDisksOf(facts, volume)),
     ...unparsed,
     ...variables,

@@ -24,6 +24,8 @@ export interface Scan {
   readonly isMounted: boolean;
   /** The relative path of a file that only a database has. */
   readonly database: string | undefined;
+  /** Only for the directory of a project: the relative paths that its backup leaves out (survey.ts). */
+  readonly omitted?: readonly string[];
 }
 
 /** Scans places, by their sources. One that does not exist is missing from the result. */

@@ -19,6 +19,7 @@ import { parseProjectName } from '../model/name.js';
 import { type Needs, needsShape } from '../preflight/needs.js';
 import { type PreflightResult, preflightResultShape } from '../preflight/result.js';
 import type { ProjectDeps } from '../deps.js';
+import { directoryRoute, receiveDirectory } from './own-directories.js';
 import { pathsRoute, setPaths } from './path-mounts.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
@@ -97,6 +98,11 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ProjectDeps): v
     requireSharedEngine(deps);
     await deps.userDisk.unpack(caller, input, await buffer(body));
     return Readable.from([]);
+  });
+  link.serveStream(ctx, directoryRoute, async (caller, { input, body }) => {
+    requireSharedEngine(deps);
+    const notes = await receiveDirectory(caller, deps, input, body);
+    return Readable.from([Buffer.from(JSON.stringify(notes))]);
   });
   link.serveRequest(ctx, pathsRoute, async (caller, { input }) => {
     requireSharedEngine(deps);

@@ -137,6 +137,22 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       ]);
     });
 
+    it('finds paths in the backups that it is given, and takes them literally', async () => {
+      const [first, second] = [await backUp(FILES), await backUp({ '/top': 'newer' })];
+      await backUp(FILES);
+      const paths = ['/data/top', '/data/logs', '/data/t*'];
+      const found = await restic.find(ctx, repository, { ids: [first.id, second.id], paths });
+      expect(
+        found.map(({ id, path, sizeBytes, type }) => [id, path, type, sizeBytes].join(' ')).toSorted(),
+      ).toEqual(
+        [
+          `${first.id} /data/logs dir 0`,
+          `${first.id} /data/top file 3`,
+          `${second.id} /data/top file 5`,
+        ].toSorted(),
+      );
+    });
+
     it('finds lost data also with its cache, names the damaged backup, and deletes none', async () => {
       const [intact, damaged] = [await backUp(FILES), await backUp({ '/top': 'newer' })];
       const check = () => restic.check(ctx, repository, { readsData: false, usesCache: true, locks: false });

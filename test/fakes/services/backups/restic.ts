@@ -15,6 +15,8 @@ import {
   type BackupRequest,
   type CheckRequest,
   type FileRequest,
+  type FindRequest,
+  type FoundFile,
   type Repository,
   RepositoryError,
   type Restic,
@@ -191,6 +193,23 @@ export class FakeRestic implements Restic {
     return [...entries.values()].filter(
       ({ path }) => paths.includes(path) || paths.includes(parentOf(path) || '/'),
     );
+  }
+
+  async find(ctx: Ctx, repository: Repository, { ids, paths }: FindRequest): Promise<FoundFile[]> {
+    await this.#begin('find', ctx);
+    return ids.flatMap((id) => {
+      const { backup, data, files } = this.#find(repository, id);
+      const all = [
+        ...Object.entries(data).map(([path, text]) => [`/data${path}`, text] as const),
+        ...Object.entries(files),
+      ];
+      return paths.flatMap((path) => {
+        const [found, text = ''] = all.find(([one]) => isBelow(one, path)) ?? [];
+        const entry =
+          found === path ? { type: 'file', sizeBytes: text.length } : { type: 'dir', sizeBytes: 0 };
+        return found === undefined ? [] : { id, path, ...entry, modifiedAt: backup.time };
+      });
+    });
   }
 
   async check(ctx: Ctx, repository: Repository, { locks }: CheckRequest): Promise<void> {

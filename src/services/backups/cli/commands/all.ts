@@ -12,7 +12,7 @@ import { backupWatchCommands } from './watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
 import { restoreCommand } from './restore.js';
 import { ABOUT_POINT, listOptions, planOptions, point, volumeName } from '../../../../cli/commands/shared.js';
-import { backupRowJson, fileRowJson } from '../json.js';
+import { backupRowJson, fileRowJson, versionRowJson } from '../json.js';
 import { lines } from '../../../../cli/json/shape.js';
 import { orPlan, removedJson } from '../../../../cli/json/common.js';
 
@@ -61,6 +61,20 @@ export const backupCommands: readonly Command[] = [
     },
     json: lines(fileRowJson),
     load: async () => orCurrentProject(withProjectHint((await import('../files.js')).listFiles)),
+  }),
+  withOptions({
+    name: 'backup find',
+    summary: 'List the versions of a file in all snapshots and backups of a project',
+    examples: ['backup find --project shop --path uploads/17.txt'],
+    details:
+      'The newest is first. "backup restore" with --path, --to and the OPTIONS of a row gets that version.',
+    options: {
+      project: optional(projectName, 'Search this Compose project', 'p'),
+      path: optional(text('PATH'), 'The path on the host, or in a container'),
+      ...listOptions('IDs'),
+    },
+    json: lines(versionRowJson),
+    load: async () => orCurrentProject((await import('../versions.js')).findVersions),
   }),
   withOptions({
     name: 'backup rm',

@@ -28,9 +28,10 @@ export const restoreCommand: Command = withOptions({
   arguments: [{ type: text('VOLUME', volumeName.suggest), isOptional: true }],
   options: {
     project: optional(projectName, 'Restore the volumes, directories and files of this Compose project', 'p'),
-    all: flag('Restore all volumes that are missing, and the files of all projects'),
+    all: flag('Restore all volumes that are missing, all projects, and the set-up'),
     repo: optional(repositoryName, 'Read this repository'),
     at: repeated(point, 'Take this backup, or the newest one up to this time'),
+    snapshot: optional(text('NAME'), 'With --project, --path and --to: read this snapshot, and no backup'),
     path: repeated(
       text('PATH'),
       'Restore only this path: in the volume, or with --project on the host or in a container',
@@ -46,7 +47,7 @@ export const restoreCommand: Command = withOptions({
       'Keep or replace Compose files that differ; keep also leaves directories',
     ),
     filesIn: optional(text('DIRECTORY'), 'Write the files of each project to DIRECTORY/PROJECT'),
-    yes: flag('Do not ask before writing files where the backup says, or replacing lost volumes', 'y'),
+    yes: flag('Trust the paths and the set-up in the backup, and replace lost volumes', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
   json: restorationJson,

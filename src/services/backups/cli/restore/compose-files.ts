@@ -2,8 +2,8 @@
  * Decides where the files of a Compose project go. Root writes them, and the repository is untrusted input.
  *
  * INVARIANTS
- * - It follows no link below the project's directory, and chooses no hidden subdirectory, no directory of the
- *   system, and no file that a login would run.
+ * - It follows no link below the project's directory, and chooses no path that the host runs or trusts
+ *   (host-paths.ts).
  * - It follows no link that a container can have made.
  * - The user has named the directory, or has agreed to each path (consent.ts).
  * - A different file is replaced only if the user has asked for that.
@@ -26,6 +26,7 @@ import { mountPathOf } from '../../../projects/cli/front.js';
 import { limited } from '../../../../dataplane/user-files/saved-files.js';
 import { withRestoredVolumes } from '../../restore/project/files.js';
 import type { AgreedFile } from '../../restore/project/request.js';
+import { belongsToHost, belongsToLogin, holdsOthers } from './host-paths.js';
 import { isEmptyDirectory } from '../../../../dataplane/user-files/set-aside.js';
 
 /** What the user has said about the files of projects. */
@@ -60,20 +61,6 @@ export interface FilesPlan {
   readonly start: string;
 }
 
-/**
- * The system runs or trusts the files in these directories. The list cannot be complete: it only limits the
- * harm of a careless `--yes`.
- */
-const SYSTEM = /^\/(bin|boot|dev|efi|etc|lib\w*|proc|run|sbin|sys|usr|var\/(lib|run|spool))(\/|$)/;
-/**
- * A project may be directly in a home directory. There, a login runs hidden files such as `.profile`, and
- * finds programs in `bin`.
- */
-const LOGIN = /\/(root|home\/[^/]+)\/(bin\/|\.(?!env))/;
-/** Other programs trust or run the files in these directories, wherever they are. */
-const TRUSTED = /\/\.(ssh|git|gnupg|config|docker)(\/|$)/;
-/** To replace one of these would take the files of all users or all projects away. */
-const HOLDS_OTHERS = /^\/(|home|root|var|home\/[^/]+)$/;
 /** The subdirectory for files that were outside the project's directory. */
 const ELSEWHERE = 'restored-from-elsewhere';
 
@@ -166,25 +153,19 @@ export async function destinationOf(
   project: RestoredProject,
   former: string,
   choices: FileChoices,
+  isFile = false,
 ): Promise<Destination> {
   const { directory, named } = await findProjectDirectory(project, choices);
   const isOwn = isOwnPath(project, former);
   // Root's own link, such as `data -> /mnt/disk/data`, is usual. The question shows where it leads.
   const wanted = wantedPathOf(project, directory, former);
   const target = await trustedPathOf(project, wanted);
-  // Data is often in a hidden directory of its project, such as `.data`.
-  const isTrusted =
-    isOwn &&
-    isWithin(target, directory) &&
-    !TRUSTED.test(target) &&
-    !isHidden(path.relative(named, directory));
+  const isInProject = isOwn && isWithin(target, directory);
   const isAllowed =
     // With `--files-in`, no question shows it.
-    (choices.filesIn === undefined || (isOwn && isWithin(target, directory))) &&
-    (isTrusted || !isHidden(target)) &&
-    (isOwn && SYSTEM.test(named) ? isWithin(target, directory) : !SYSTEM.test(target)) &&
-    !LOGIN.test(`${target}/`) &&
-    !HOLDS_OTHERS.test(target) &&
+    (choices.filesIn === undefined || (isInProject && !belongsToHost(`${directory}/`, named))) &&
+    !belongsToHost(isFile ? target : `${target}/`, isInProject ? named : '/') &&
+    !holdsOthers(target) &&
     plain(target) === target;
   const sought = plain(choices.filesIn === undefined ? path.resolve('/', former) : wanted);
   if (isAllowed) return { target, named: sought, isElsewhere: false };
@@ -205,7 +186,7 @@ async function outsideTargetOf(
   const file = path.resolve('/', former);
   if (filesIn !== undefined || isOwnPath(project, file)) return null;
   const target = path.join(await trustedPathOf(project, path.dirname(file)), path.basename(file));
-  return SYSTEM.test(target) || LOGIN.test(target) || isHidden(path.dirname(target)) ? null : target;
+  return belongsToHost(target) ? null : target;
 }
 
 async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
@@ -275,10 +256,14 @@ async function rejectUnsafeTarget(
   { directory, named }: ProjectDirectory,
 ): Promise<void> {
   const parent = path.dirname(target);
-  if ((SYSTEM.test(target) && !SYSTEM.test(named)) || isHidden(path.relative(named, directory)))
+  // What goes to `ELSEWHERE` keeps its former names, such as `.ssh`.
+  const checked = isWithin(target, path.join(directory, ELSEWHERE))
+    ? path.join(directory, ELSEWHERE, '/')
+    : target;
+  if (belongsToHost(checked, named) || belongsToHost(path.join(directory, '/'), named))
     throw refusal(
       project,
-      `include ${target}, but a backup may not write to a directory of the system, or to a hidden one`,
+      `include ${target}, but a backup may not write where the host runs or trusts files`,
     );
   if ((await realPathOf(parent, localRules())) !== parent)
     throw refusal(project, `include ${target}, but a restore writes through no symbolic link`);
@@ -296,36 +281,32 @@ function refusal({ name }: RestoredProject, why: string): Failure {
 /**
  * Returns the files that the plugin may write.
  * @param directories the targets that it restores first. They may bring another version of a file, or none
+ * @param own the project's own directories. Their backups can be older than that of these files
  */
 export function agreedFilesOf(
   { files, present }: FilesPlan,
   directories: readonly string[],
   choices: FileChoices,
+  own: readonly string[] = [],
 ): AgreedFile[] {
   const isInDirectory = ({ target }: PlannedFile) => directories.some((one) => isWithin(target, one));
   return [...files, ...present.filter(isInDirectory)].map((file) => {
     const { index, state, target } = file;
     if (isInDirectory(file)) return { index, target, ifDifferent: choices.files ?? 'keep' };
-    return { index, target, ifDifferent: state === 'missing' ? 'fail' : 'replace' };
+    const mustBeMissing = state === 'missing' && !own.some((one) => isWithin(target, one));
+    return { index, target, ifDifferent: mustBeMissing ? 'fail' : 'replace' };
   });
-}
-
-function isHidden(file: string): boolean {
-  return file.split('/').some((name) => name.startsWith('.'));
 }
 
 function relativePath({ source }: RestoredProject, file: string): string {
   return path.relative(path.resolve('/', source.directory), path.resolve('/', file));
 }
 
-/**
- * A hidden directory such as `.ssh` or `.git` makes other programs trust or run its files. `..` is hidden,
- * too.
- */
+/** False also for a file that other programs trust or run, such as one in `.ssh`. */
 function isInside(project: RestoredProject, directory: string, file: string): boolean {
-  if (LOGIN.test(path.join(directory, relativePath(project, file)))) return false;
-  const names = relativePath(project, file).split('/');
-  return !isHidden(names.slice(0, -1).join('/')) && !['', '..'].includes(names.at(-1) ?? '');
+  const relative = relativePath(project, file);
+  if (relative === '' || relative.split('/').includes('..')) return false;
+  return !belongsToLogin(path.join(directory, relative), directory);
 }
 
 /** Returns the path of a file relative to the new directory of its project. */

@@ -66,9 +66,10 @@ function rowOf({ directoryRights, rights, state, target }: PlannedFile): string[
   return [target, state === 'missing' ? 'create' : 'replace', textOf(rights), textOf(directoryRights)];
 }
 
-function rowOfDirectory({ place, replaces, target }: PlannedDirectory): string[] {
+function rowOfDirectory({ fillsIn, place, replaces, target }: PlannedDirectory): string[] {
   const name = place.kind === 'local volume' ? `volume ${target}` : `${target}${place.isFile ? '' : '/'}`;
-  return [name, replaces ? 'replace' : 'create', 'as in the backup', ''];
+  const action = replaces ? 'replace' : 'create';
+  return [name, fillsIn ? 'add missing files' : action, 'as in the backup', ''];
 }
 
 function rowOfPath({ replaces, target, volume }: PlannedPath): string[] {

@@ -13,10 +13,12 @@ import { forShell } from '../../../../lib/text.js';
 import { outerMountsBelow } from '../../../../dataplane/mounts/inner-disks.js';
 import { isOfVolume } from '../../../../dataplane/mounts/volume-mounts.js';
 import { localRules, realPathOf } from '../../../../dataplane/user-files/open-path.js';
+import { hasEntry } from '../../../../dataplane/user-files/set-aside.js';
 import { describePlace } from '../../../projects/cli/front.js';
 import type { Backup, SavedPlace } from '../../format.js';
-import type { ProjectBackup } from '../../restore/restore-requests.js';
+import type { ProjectBackup, RestorePlan } from '../../restore/restore-requests.js';
 import { destinationOf, type FileChoices } from './compose-files.js';
+import { READ_TIMEOUT_MS } from './time-limit.js';
 import { hasFiles, isDisk, isResumed } from '../../restore/project/staging.js';
 
 /** A directory, a single file or a local volume that comes back. */
@@ -26,6 +28,10 @@ export interface PlannedDirectory {
   /** A path without links, or the name of a local volume. */
   readonly target: string;
   readonly replaces: boolean;
+  /** It is the directory or the checkout of the project. */
+  readonly isOwn: boolean;
+  /** It has files, and only gets those that it lacks: the commits of a checkout must not go back. */
+  readonly fillsIn: boolean;
   /** The relative paths of the places in it that its backup leaves out, and that stay as they are. */
   readonly spared: readonly string[];
 }
@@ -55,7 +61,7 @@ export async function hasLink(target: string): Promise<boolean> {
 export async function planDirectories(
   context: CommandContext,
   project: ProjectBackup,
-  backups: readonly Backup[],
+  { directories: backups, repository }: Pick<RestorePlan, 'directories' | 'repository'>,
   choices: DirectoryChoices,
 ): Promise<DirectoriesPlan> {
   const [directories, notes, gaps]: [PlannedDirectory[], string[], string[]] = [[], [], []];
@@ -66,10 +72,17 @@ export async function planDirectories(
     const backup = backups.find((one) => one.name === place.backup);
     const byHand = `To get its files: docker openebs backup restore ${place.backup ?? ''} --to DIRECTORY`;
     const found = backup && (await findTarget(context, project, { backup, place }, choices));
+    const isOwn = place.kind === 'project files' && isWithin(project.source.directory, place.source);
     if (!backup || !found) gaps.push(`the repository has no backup of ${name} from that time`);
     else if (typeof found === 'string')
       (place.isShare ? notes : gaps).push(`${name} is not restored, because ${found}. ${byHand}`);
-    else if (found.hasFiles && (choices.all || choices.files === 'keep' || place.kind === 'project files'))
+    else if (found.isElsewhere && place.isUnused && choices.filesIn !== undefined)
+      notes.push(`${name} is not restored, because it is outside of the project's directory. ${byHand}`);
+    else if (found.hasFiles && isOwn) {
+      const { target } = found;
+      if (!choices.all || (await lacksEntries(context, { repository, backup, target })))
+        directories.push({ backup, place, target, replaces: false, isOwn, fillsIn: true, spared: [] });
+    } else if (found.hasFiles && (choices.all || choices.files === 'keep' || place.kind === 'project files'))
       notes.push(
         `${name} has files, and stays as it is${place.kind === 'project files' ? '' : `. To replace them: docker openebs backup restore --project ${project.name}`}`,
       );
@@ -83,6 +96,8 @@ export async function planDirectories(
         place,
         target: found.target,
         replaces: found.hasFiles,
+        isOwn,
+        fillsIn: false,
         spared,
       });
       if (!found.isElsewhere) continue;
@@ -97,6 +112,21 @@ export async function planDirectories(
     }
   }
   return { directories, notes, gaps };
+}
+
+/** `--all` can be repeated, so it does not download a directory that has all of its top entries. */
+async function lacksEntries(
+  { admin }: CommandContext,
+  {
+    backup,
+    repository,
+    target,
+  }: Pick<PlannedDirectory, 'backup' | 'target'> & { readonly repository: string },
+): Promise<boolean> {
+  const request = { repository, volume: backup.name, ids: [backup.id] };
+  const { entries } = await admin.post('/v1/backup-files', request, READ_TIMEOUT_MS);
+  for (const entry of entries) if (!(await hasEntry(path.join(target, entry.path)))) return true;
+  return false;
 }
 
 interface Target {
@@ -120,7 +150,7 @@ async function findTarget(
     if (Driver !== 'local' || 'device' in asObject(Options)) return 'another kind of volume has its name now';
     return { target, hasFiles: await hasFiles(asText(Mountpoint)), isElsewhere: false };
   }
-  const { target, isElsewhere } = await destinationOf(project, place.source, choices);
+  const { target, isElsewhere } = await destinationOf(project, place.source, choices, place.isFile);
   const listed = project.listedPaths?.find((one) => isWithin(target, one.path));
   if (listed)
     return `it is in volume ${listed.volume} now. First run "docker openebs project unprotect ${project.name}"`;

@@ -8,7 +8,7 @@ import { describeTime } from '../../../../cli/point-in-time.js';
 import type { FileListing } from '../../restore/browsing.js';
 import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { copyOut, withFile } from '../files.js';
-import { READ_TIMEOUT_MS } from './request.js';
+import { READ_TIMEOUT_MS } from './time-limit.js';
 import type { restorationJson } from '../json.js';
 import type { JsonOf } from '../../../../cli/json/shape.js';
 
@@ -62,13 +62,13 @@ export async function copyFiles(
   };
 }
 
-const pathOf = ({ fd }: FileHandle) => `/proc/self/fd/${String(fd)}`;
+export const pathOf = ({ fd }: FileHandle) => `/proc/self/fd/${String(fd)}`;
 
 /**
  * Opens a directory, and creates what is missing of its path.
  * @throws Failure if the path has a link, which a container may have made
  */
-async function openDirectory(directory: string): Promise<FileHandle> {
+export async function openDirectory(directory: string): Promise<FileHandle> {
   if (directory === '/') return open(directory, 'r');
   await using parent = await openDirectory(path.dirname(directory));
   const entry = path.join(pathOf(parent), path.basename(directory));

@@ -10,14 +10,12 @@ import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
 import type { RestoreCommand } from '../../restore/project/request.js';
 
-/** The plugin has its own, shorter limits for a repository that does not answer. */
-export const READ_TIMEOUT_MS = 30 * 60_000;
-
 export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
   readonly all: boolean;
   readonly repo: string | undefined;
   readonly at: readonly string[];
+  readonly snapshot: string | undefined;
   readonly path: readonly string[];
   readonly as: string | undefined;
   readonly to: string | undefined;

@@ -29,8 +29,11 @@ import { type DirectoriesPlan, planDirectories, type PlannedDirectory } from './
 import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
 import { prepareDirectory, rejectOpenParent } from './directory.js';
 import { requestFor } from '../files.js';
+import { restoreFromSnapshot } from '../versions.js';
 import { copyFiles, findFiles } from './project-files.js';
-import { commandOf, READ_TIMEOUT_MS, type RestoreOptions, requestOf } from './request.js';
+import { commandOf, type RestoreOptions, requestOf } from './request.js';
+import { restoreAll, type RestoreOutput } from './all.js';
+import { READ_TIMEOUT_MS } from './time-limit.js';
 import { findMountpoints } from '../../restore/project/mountpoints.js';
 import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
 import type { restorationJson } from '../json.js';
@@ -49,13 +52,14 @@ interface PlannedProject {
   readonly paths: PathsPlan;
 }
 
-type RestoreOutput = Output<JsonOf<typeof restorationJson>>;
-
 export const restoreBackups: Run<RestoreOptions, JsonOf<typeof restorationJson>> = async (call, context) => {
   const request = requestOf(call);
   const { directory, paths, project, restart } = request;
-  const { dryRun } = call.options;
+  const { dryRun, snapshot } = call.options;
+  if (snapshot !== undefined) return restoreFromSnapshot(context, call.options, snapshot);
   if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
+  if (call.options.all)
+    return restoreAll(context, request, call.options, (one, onPlan) => carryOut(context, one, call.options, onPlan));
   if (project === undefined || paths.length === 0) return carryOut(context, request, call.options);
   const listings = await findFiles(context, request);
   const passedOver = listings[0]?.notes ?? [];
@@ -71,6 +75,7 @@ async function carryOut(
   context: CommandContext,
   request: RestoreRequest,
   options: RestoreOptions,
+  onPlan?: (plan: RestorePlan) => void,
 ): Promise<RestoreOutput> {
   const { dryRun } = options;
   const isOfProjects = request.volume === undefined;
@@ -82,6 +87,7 @@ async function carryOut(
   // Nobody has to stop an application only to see the plan.
   const planned = dryRun && request.directory === undefined ? { ...request, restart: true } : request;
   const plan = await context.admin.post('/v1/restores/plan', planned, READ_TIMEOUT_MS);
+  onPlan?.(plan);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(options);
   const warnings = projects.flatMap(({ backup }) => backup.warnings ?? []);
@@ -191,10 +197,11 @@ class Restore {
         const read = await this.#context.admin.post('/v1/restores/project', request, READ_TIMEOUT_MS);
         const backup = await withOwnWritablePaths(read, choices);
         const files = await planProjectFiles(backup, choices);
-        const directories = await planDirectories(this.#context, backup, this.#plan.directories, choices);
+        const directories = await planDirectories(this.#context, backup, this.#plan, choices);
         const paths = await planPaths({ context: this.#context, project: backup, plan: this.#plan, choices });
         const mounts = paths.paths.filter(({ volume }) => volume !== null);
-        const targets = [...directories.directories, ...mounts].map(({ target }) => target);
+        const swapped = directories.directories.filter(({ fillsIn }) => !fillsIn);
+        const targets = [...swapped, ...mounts].map(({ target }) => target);
         await this.#context.admin
           .post('/v1/project-restores/check', { project: backup.name, targets }, READ_TIMEOUT_MS)
           .catch((reason: unknown) => {
@@ -234,7 +241,12 @@ class Restore {
   async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
     const directories = inRestoreOrder(projects);
     const paths = projects.flatMap((one) => agreedPathsOf(one.backup.name, one.paths, one.files));
-    const targets = [...directories, ...paths].map(({ target }) => target);
+    const own = projects
+      .flatMap((one) => one.directories.directories.filter(({ isOwn }) => isOwn))
+      .map(({ target }) => target);
+    const targets = [...directories, ...paths]
+      .map(({ target }) => target)
+      .filter((one) => !own.includes(one));
     const onDisks = [
       ...paths.map(({ target }) => path.dirname(target)),
       ...directories.filter(({ kind }) => kind !== 'local volume').map(({ target }) => target),
@@ -249,7 +261,7 @@ class Restore {
       projects: projects.map(({ files, origin }) => ({
         backup: origin,
         directory: files.directory,
-        files: agreedFilesOf(files, targets, options),
+        files: agreedFilesOf(files, targets, options, own),
       })),
       writablePaths: [...new Set(projects.flatMap(({ backup }) => backup.writablePaths ?? []))],
       mountpoints: await findMountpoints(onDisks),
@@ -397,11 +409,12 @@ function inRestoreOrder(projects: readonly PlannedProject[]): AgreedDirectory[] 
 }
 
 function agreedDirectoryOf(
-  { backup, place, spared, target }: PlannedDirectory,
+  { backup, fillsIn, place, spared, target }: PlannedDirectory,
   project: Backup,
 ): AgreedDirectory {
   const kindOfPath = place.isFile ? 'file' : 'directory';
-  return { backup, project, kind: place.kind === 'local volume' ? place.kind : kindOfPath, target, spared };
+  const kind = place.kind === 'local volume' ? place.kind : kindOfPath;
+  return { backup, project, kind, target, spared, ...(fillsIn && { fillsIn }) };
 }
 
 /** Several projects can need the same network, so the command also succeeds if it exists. */

@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../../../context.js';
+import type { Merged } from '../../../../dataplane/user-files/merge.js';
 import { changedLinkError } from '../../../../dataplane/user-files/saved-files.js';
 import { isComposeLabel } from '../../../../docker/container-labels.js';
 import { AppError } from '../../../../errors.js';
@@ -35,18 +36,19 @@ export async function restoreDirectory(
   operation: Running,
   directory: AgreedDirectory & Observed,
 ): Promise<Outcome> {
-  const { backup, kind, onProgress, project, target } = directory;
+  const { backup, fillsIn, kind, onProgress, project, target } = directory;
   const staging = await stagingFor(ctx, deps, operation, directory);
   const progress = await staging.prepare(ctx);
   if (progress === 'downloading') {
     // This check and the next are for containers that a boot or a user has started since the plan.
-    await rejectIfUsed(ctx, deps, project.name, [target]);
+    if (!fillsIn) await rejectIfUsed(ctx, deps, project.name, [target]);
     await twiceIfDamaged(() =>
       downloadDurably(ctx, deps, operation, { backup, directory: staging.data, onProgress }),
     );
     await failPoint('after directory download');
     await staging.markComplete(ctx);
   }
+  if (fillsIn) return { restored: [target], notes: describeMerge(target, await staging.fillIn(ctx)) };
   const inner = innerPathsOf(deps, operation, directory);
   if (progress !== 'swapped') {
     await swapUnlessUsed(ctx, deps, staging, directory, async () => {
@@ -76,6 +78,17 @@ export async function restoreDirectory(
   if (stranded.length === 0) return { restored: [target], notes: [done] };
   const problem = `${done}, and so is ${few(stranded)}, which no backup replaces: move or mount that back`;
   return { restored: [target], problems: [problem] };
+}
+
+function describeMerge(target: string, { added, different }: Merged): string[] {
+  return [
+    added.length > 0 ? `added to ${target}: ${few(added)}` : [],
+    different.length > 0
+      ? `in ${target}, these differ from the backup of that directory: ${few(different)}`
+      : [],
+  ]
+    .flat()
+    .map((note) => plain(note));
 }
 
 /** Returns the relative paths in a directory at which volumes belong. Its backup leaves them out. */
@@ -128,7 +141,7 @@ async function stagingFor(
   ctx: Ctx,
   deps: BackupDeps,
   { id, parameters }: Running,
-  { backup, kind, project, spared, target }: AgreedDirectory,
+  { backup, fillsIn, kind, project, spared, target }: AgreedDirectory,
 ): Promise<Staging> {
   const { agreedAt, mountpoints, request, writablePaths } = parameters;
   await rejectIfUnmounted(ctx, deps.userDisk, mountpoints, target);
@@ -139,6 +152,7 @@ async function stagingFor(
     backup,
     target: kind === 'local volume' ? await provideLocalVolume(ctx, deps, volume) : target,
     isFile: kind === 'file',
+    fillsIn: fillsIn === true,
     spared,
     writablePaths,
   });

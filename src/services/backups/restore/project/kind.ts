@@ -125,7 +125,7 @@ class Steps {
     const { parameters } = operation;
     for (const agreed of parameters.paths) {
       const { target } = agreed;
-      if (parameters.directories.some((one) => isWithin(target, one.target))) continue;
+      if (parameters.directories.some((one) => !one.fillsIn && isWithin(target, one.target))) continue;
       const part = {
         key: `guard ${target}`,
         failure: `containers could start without their data in ${target}`,
@@ -241,7 +241,7 @@ class Steps {
     for (const { backup, directory } of projects) {
       if (!operation.checkpoint().projects.includes(backup.name)) continue;
       // `--all` leaves alone what exists, also a whole project that has run on since its backup.
-      const isReturn = [...volumes, ...directories].some(
+      const isReturn = [...volumes, ...directories.filter(({ fillsIn }) => !fillsIn)].some(
         (one) => one.backup.project === backup.name && operation.checkpoint().restored.includes(one.target),
       );
       await this.#once(ctx, operation, restoreOf('protection', `the schedules of ${backup.name}`), () =>

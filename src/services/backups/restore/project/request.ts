@@ -32,6 +32,8 @@ const directoryShape = z.strictObject({
   target: z.string(),
   /** The relative paths of the places in it that its backup leaves out, and that stay as they are. */
   spared: z.array(z.string()).readonly(),
+  /** The target stays, and gets the files that it lacks. */
+  fillsIn: z.literal(true).optional(),
 });
 /** A directory, a single file or a local volume that comes back. */
 export type AgreedDirectory = z.infer<typeof directoryShape>;

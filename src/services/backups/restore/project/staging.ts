@@ -12,6 +12,7 @@ import { type FileHandle, lstat, mkdir, mkdtemp, readdir, rename, rmdir, stat } 
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
+import { merge, type Merged } from '../../../../dataplane/user-files/merge.js';
 import { pathIn } from '../../../../dataplane/user-files/open-path.js';
 import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
 import {
@@ -33,6 +34,8 @@ export interface StagingRequest {
   /** A real path. */
   readonly target: string;
   readonly isFile: boolean;
+  /** The download is merged into the target, so it must be on the disk of that, and not of its parent. */
+  readonly fillsIn?: boolean;
   /** Relative to the target. */
   readonly spared: readonly string[];
   readonly writablePaths: readonly string[];
@@ -61,11 +64,12 @@ export class Staging {
 
   /** Finds the same directory each time, and does not create it. */
   static locate(ctx: Ctx, disk: HostDisk, request: StagingRequest): Promise<Staging> {
-    const { backup, target } = request;
+    const { backup, fillsIn = false, target } = request;
     return disk.access(ctx, 'restore', target, async ({ root }) => {
-      await using parent = await openDirectory(path.dirname(target), undefined, root);
-      const isDirect = await isDisk(pathIn(parent, path.basename(target)));
-      const home = isDirect ? path.dirname(target) : await chooseHome(root, parent, request);
+      const beside = fillsIn ? target : path.dirname(target);
+      await using parent = await openDirectory(beside, undefined, root);
+      const isDirect = !fillsIn && (await isDisk(pathIn(parent, path.basename(target))));
+      const home = isDirect ? beside : await chooseHome(root, parent, beside, request);
       return new Staging(disk, request, path.join(home, stagingNameOf(target, backup)), isDirect);
     });
   }
@@ -127,6 +131,16 @@ export class Staging {
       await setAside(parent, path.basename(target), new Date(agreedAt));
       await failPoint('before directory swap');
       await rename(successor, pathIn(parent, path.basename(target)));
+    });
+  }
+
+  /** In place of `swap`: moves what the target lacks into it, and drops the rest of the download. */
+  fillIn(ctx: Ctx): Promise<Merged> {
+    const { target } = this.#request;
+    return this.#disk.access(ctx, 'restore', target, async ({ root }, advance) => {
+      await using data = await openExisting(root, this.data);
+      await using live = await openDirectory(target, undefined, root);
+      return await merge(data, live, { advance });
     });
   }
 
@@ -233,9 +247,9 @@ async function moveBack(root: string, from: string, to: string): Promise<void> {
 async function chooseHome(
   root: string,
   parent: FileHandle,
-  { target, writablePaths }: StagingRequest,
+  beside: string,
+  { writablePaths }: StagingRequest,
 ): Promise<string> {
-  const beside = path.dirname(target);
   const safe = await lastPrivateAncestor(root, beside, writablePaths);
   if (safe === beside) return beside;
   try {

@@ -107,7 +107,7 @@ it('writes through no link', async () => {
 });
 
 it('puts files from outside of the directory back, but not where other programs trust them', async () => {
-  const trusted = ['.ssh/authorized_keys', at('.hidden/else.env'), '/etc/cron.d/openebs-forged'];
+  const trusted = ['.ssh/authorized_keys', at('home/ann/.bashrc'), '/etc/cron.d/openebs-forged'];
   const project = shop(['compose.yaml', '../up.env', ...trusted]);
   const { gaps } = await planProjectFiles(project, { filesIn: undefined, files: undefined });
   await restore(project);
@@ -128,7 +128,8 @@ it.each([
   ['shop/.data/db', false],
   ['media', false],
   ['shop/.git/hooks', true],
-  ['.config/app', true],
+  ['.config/app', false],
+  ['home/ann/.config/autostart', true],
   ['/etc/cron.d', true],
   ['/var/spool/cron', true],
   ['/root', true],
@@ -155,11 +156,17 @@ it('writes through no link that appears after the plan', async () => {
   expect(fs.readdirSync(at('victim'))).toEqual(['file']);
 });
 
-it('lets no backup choose a file of the system, or a hidden directory', async () => {
+it('lets no backup choose a file of the system, or one that others trust', async () => {
   fs.symlinkSync('/etc', at('link'));
   const plan = (project: RestoredProject, filesIn?: string) =>
     planProjectFiles(project, { filesIn, files: 'replace' });
-  for (const directory of ['/etc/new.d', '/srv/../usr/lib/new', 'etc/new', at('link/new'), at('.ssh')])
+  for (const directory of [
+    '/etc/new.d',
+    '/srv/../usr/lib/new',
+    'etc/cron.daily',
+    at('link/sudoers.d'),
+    at('.ssh'),
+  ])
     await expect(plan(shop(['compose.yaml'], directory))).rejects.toThrow('a backup may not write');
   for (const [directory, file] of [
     ['/', '/etc/cron.d/forged'],
@@ -169,6 +176,9 @@ it('lets no backup choose a file of the system, or a hidden directory', async ()
       `include ${file}, but a backup may not write`,
     );
   await expect(plan({ ...shop(['cron/forged']), name: 'spool' }, '/var')).rejects.toThrow(
+    'a backup may not write',
+  );
+  await expect(plan({ ...shop(['app/forged']), name: 'lib' }, '/var')).rejects.toThrow(
     'a backup may not write',
   );
   await expect(plan({ ...shop(['forged']), name: 'link' }, root)).rejects.toThrow('through no symbolic link');

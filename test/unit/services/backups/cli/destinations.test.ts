@@ -60,11 +60,37 @@ describe('a directory', () => {
     ['shop', 'shop/.data', 'shop/.data'],
     ['shop', 'shop/.ssh', 'elsewhere'],
     ['shop', 'blog/data', 'blog/data'],
-    ['shop', 'blog/.data', 'elsewhere'],
+    ['shop', 'blog/.data', 'blog/.data'],
+    ['shop', 'shop/.docker/db', 'shop/.docker/db'],
+    ...[
+      '/home/nobody-here/.jitsi-meet-cfg/web',
+      '/home/nobody-here/.config/jellyfin',
+      '/home/nobody-here/.local/share/app',
+      '/home/nobody-here/.n8n',
+      '/var/lib/no-such-shop',
+      '/etc/no-such-shop',
+    ].map((one) => ['shop', one, one]),
+    ...[
+      '/home/nobody-here/.ssh',
+      '/home/nobody-here/.config',
+      '/home/nobody-here/.config/systemd/user',
+      '/home/nobody-here/.local/bin',
+      '/home/nobody-here/.docker/cli-plugins',
+      '/home/nobody-here/.bashrc.d',
+      '/home/nobody-here',
+      '/etc',
+      '/etc/cron.daily',
+      '/etc/sudoers.d',
+      '/etc/systemd/system',
+      '/var/lib',
+      '/var/lib/docker/volumes',
+      '/usr/local/bin',
+    ].map((one) => ['shop', one, 'elsewhere']),
     ['shop', 'blog/a\nb', 'elsewhere'],
     ['shop', '/home/nobody-here/bin', 'elsewhere'],
-    ['.hidden', '.hidden/data', 'refused'],
-    ['/etc/no-such-shop', '/etc/no-such-shop/data', 'refused'],
+    ['.hidden', '.hidden/data', '.hidden/data'],
+    ['.ssh', '.ssh/data', 'refused'],
+    ['/etc/cron.d', '/etc/cron.d/data', 'refused'],
   ])('of a project in %s that was %j goes to: %s', async (directory, former, place) => {
     expect(await placeOf(directory, former)).toBe(place);
   });
@@ -85,10 +111,10 @@ describe('a directory', () => {
     expect(await placeOf('shop', 'shop/data', 'new')).toBe('elsewhere');
   });
 
-  it('does not get into a hidden directory outside of its project through a link', async () => {
-    write('.victim/file', '');
+  it('does not get into a directory that others trust through a link', async () => {
+    write('.ssh/file', '');
     write('shop/file', '');
-    fs.symlinkSync(at('.victim'), at('shop/data'));
+    fs.symlinkSync(at('.ssh'), at('shop/data'));
     expect(await placeOf('shop', 'shop/data')).toBe('elsewhere');
   });
 });

@@ -236,7 +236,12 @@ async function plan(sources: readonly string[]) {
   });
   const backups = sources.map((name) => stub<Backup>({ name, id: 'a'.repeat(64) }));
   const choices = { all: false, files: undefined, filesIn: undefined };
-  return planDirectories(context, await withOwnWritablePaths(project, choices), backups, choices);
+  return planDirectories(
+    context,
+    await withOwnWritablePaths(project, choices),
+    { directories: backups, repository: 'main' },
+    choices,
+  );
 }
 
 it("restores through root's link, and through none in a directory of the project or of another container", async () => {
@@ -253,9 +258,9 @@ it("restores through root's link, and through none in a directory of the project
 });
 
 it('names one move for nested directories that it may not restore to their place', async () => {
-  const { directories, gaps } = await plan([shop, '/etc/app/backups', '/etc/app']);
+  const { directories, gaps } = await plan([shop, '/etc/app.d/backups', '/etc/app.d']);
   expect(directories).toHaveLength(3);
   expect(gaps.map((gap) => gap.split(': ').at(-1))).toEqual([
-    `mkdir -p /etc && mv -T ${shop}/restored-from-elsewhere/etc/app /etc/app`,
+    `mkdir -p /etc && mv -T ${shop}/restored-from-elsewhere/etc/app.d /etc/app.d`,
   ]);
 });

@@ -152,6 +152,8 @@ function answer(path: string, input: object): object {
   switch (path) {
     case '/v1/project-restores/running':
       return { operation: null };
+    case '/v1/restores/setup-plan':
+      return { repository: 'main', backup: null, rows: [] };
     case '/v1/restores/plan': {
       const origins = projects.map(({ name }) => ({ name, id: name, time: '2026-03-01T00:00:00Z' }));
       const plan = { repository: 'main', restores: [], present: [], notes: [], problems: [] };
@@ -185,6 +187,27 @@ function restore(changes: Partial<RestoreOptions> = {}): Promise<Output> {
   });
   return restoreBackups({ names: [], options }, context);
 }
+
+describe('the directory of a project', () => {
+  beforeEach(() => {
+    const own = saved('own', join(top, 'shop'), { kind: 'project files', isUnused: true });
+    addProject('shop', [own, directory('shop/db')], ['compose.yaml']);
+  });
+
+  it('comes back below its places', async () => {
+    expect(await restore()).toMatchObject({ exitCode: exitCodes.ok });
+    expect(tree()).toEqual({ 'shop/file': 'own', 'shop/db/file': 'db', 'shop/compose.yaml': 'saved' });
+  });
+
+  it.each([
+    ['other', { 'shop/other': 'present', 'shop/file': 'own' }],
+    ['file', { 'shop/file': 'present' }],
+  ])('that has the file "%s" only gets what it lacks', async (name, files) => {
+    write(`shop/${name}`, 'present');
+    expect(await restore()).toMatchObject({ exitCode: exitCodes.ok });
+    expect(tree()).toEqual({ ...files, 'shop/db/file': 'db', 'shop/compose.yaml': 'saved' });
+  });
+});
 
 describe('a project with two directories and two local volumes, of which one each has files', () => {
   const PRESENT = { 'shop/mail/file': 'present', 'volumes/logs/file': 'present' };

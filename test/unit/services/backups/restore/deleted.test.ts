@@ -11,7 +11,14 @@ import { ctx } from '../../../../fakes/volume-host.js';
 
 type Saved = readonly [identity: Partial<BackupIdentity> & { name: string }, description: object];
 
-const existing = (cluster: string, projects: string[] = []) => ({ cluster, lineages: ['db'], projects });
+const existing = (cluster: string, projects: string[] = []) => ({
+  cluster,
+  incarnation: 1,
+  lineages: ['db'],
+  projects,
+});
+/** What the cluster had before it got the records of a state backup. */
+const before = (...others: string[]) => ({ cluster: 'ours', lineages: ['db', ...others], projects: [] });
 const volume = (name: string, fields: object, project?: string): Saved => [
   { name, project },
   { options: {}, labels: {}, ...fields },
@@ -35,6 +42,19 @@ function shop(volumes: string[], others: string[] = []): Saved {
 it.each<[string, Saved[], string[], string, string[]]>([
   ['a deleted volume', [old], [], 'db', ['backup restore old']],
   ['no volume of another cluster', [volume('old', { existing: existing('theirs') })], [], 'old db', []],
+  ['no volume that older records never had', [volume('old', { existing: before('old') })], [], 'old db', []],
+  [
+    'a volume that was deleted before the cluster got older records',
+    [
+      volume('old', { existing: before('old', 'new') }),
+      volume('db', { existing: before('old', 'new') }),
+      volume('new', { existing: before('new') }),
+      volume('db', { existing: existing('ours') }),
+    ],
+    [],
+    'db new db db',
+    ['backup restore old'],
+  ],
   ['no volume of an earlier version', [volume('old', {})], [], 'old db', []],
   ['no volume with a damaged description', [volume('old', { options: 1 })], [], 'old db', []],
   ['a deleted project', [old, shop(['old'])], [], 'db', ['backup restore --project shop']],
@@ -61,13 +81,19 @@ it.each<[string, Saved[], string[], string, string[]]>([
     });
   }
   const listed = await restic.list(ctx, repository);
-  const chosen = await withoutDeleted(ctx, restic, repository, {
-    volumes: listed.filter(({ type }) => type === 'volume'),
-    projects: listed.filter(({ type }) => type === 'project'),
-    directories: [],
-    notes: [],
-    problems: [],
-  });
+  const witnesses = listed.map((backup) => ({ repository, backup }));
+  const chosen = await withoutDeleted(
+    ctx,
+    restic,
+    { repository, witnesses },
+    {
+      volumes: listed.filter(({ type }) => type === 'volume'),
+      projects: listed.filter(({ type }) => type === 'project'),
+      directories: [],
+      notes: [],
+      problems: [],
+    },
+  );
   expect([...chosen.volumes, ...chosen.projects].map(({ name }) => name).join(' ')).toBe(restored);
   expect(chosen.notes.map((note) => note.split('docker openebs ')[1])).toEqual(advice);
 });

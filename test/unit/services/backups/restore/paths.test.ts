@@ -123,12 +123,12 @@ describe('a volume with a path', () => {
 
 describe('a forged backup', () => {
   it('mounts nothing in a directory of the system, and says how to link it', async () => {
-    shop = await saveShop(cluster, { rows: '/etc/no-such-rows' });
+    shop = await saveShop(cluster, { rows: '/etc/no-such-rows.d' });
     const { exitCode, notes } = await cluster.restore(RESTORE_SHOP);
-    const path = join(shop, 'restored-from-elsewhere/etc/no-such-rows');
+    const path = join(shop, 'restored-from-elsewhere/etc/no-such-rows.d');
     expect([exitCode, ...cluster.world.guards]).toEqual([1, path]);
-    expect(listed()).toMatchObject([{ path, named: '/etc/no-such-rows' }]);
-    expect(notes?.join()).toContain(`ln -sT ${path} /etc/no-such-rows`);
+    expect(listed()).toMatchObject([{ path, named: '/etc/no-such-rows.d' }]);
+    expect(notes?.join()).toContain(`ln -sT ${path} /etc/no-such-rows.d`);
   });
 
   it('gets no volume that the command does not restore', async () => {

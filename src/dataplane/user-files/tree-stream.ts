@@ -1,0 +1,140 @@
+/**
+ * A directory of any size as a stream of frames, each of which begins with its length. An entry is a frame
+ * of JSON. The frames with the content of a file follow it, up to an empty one.
+ */
+import { constants } from 'node:fs';
+import { chmod, type FileHandle, lchown, lutimes, mkdir, open, readlink, symlink } from 'node:fs/promises';
+import path from 'node:path';
+import { z } from 'zod';
+import { AppError } from '../../errors.js';
+import { syncPath } from '../../lib/files.js';
+import { parseJson } from '../../lib/json.js';
+import { quote } from '../../lib/text.js';
+import { walk, type WalkRules } from './large-trees.js';
+import { type OpenFile, pathIn } from './open-path.js';
+import { itemOf } from './trees.js';
+
+const entryShape = z.object({
+  name: z.string().refine((name) => name.split('/').every((one) => !['', '.', '..'].includes(one))),
+  type: z.enum(['file', 'directory', 'symlink']),
+  mode: z.int(),
+  uid: z.int(),
+  gid: z.int(),
+  mtime: z.coerce.date(),
+  linkname: z.string().nullable(),
+});
+type Entry = z.infer<typeof entryShape>;
+
+const LENGTH_BYTES = 4;
+const MAX_FRAME_BYTES = 2 ** 18;
+
+/**
+ * Leaves out sockets, pipes and devices. Hard links become files of their own.
+ * @param onUnread gets the relative path of an entry that has vanished, or whose name is not UTF-8
+ */
+export async function* packTree(
+  top: OpenFile,
+  rules: WalkRules,
+  onUnread: (name: string) => void,
+): AsyncGenerator<Buffer> {
+  for await (const { file, name, parent } of walk(top, rules)) {
+    if (file === null) {
+      onUnread(name);
+      continue;
+    }
+    const { entry } = itemOf(file, name);
+    if (entry.type === 'special') continue;
+    const isLink = entry.type === 'symlink';
+    const linkname = isLink ? await readlink(pathIn(parent.handle, path.basename(name))) : null;
+    yield frameOf(Buffer.from(JSON.stringify({ ...entry, linkname })));
+    if (entry.type === 'file') yield* packContent(file);
+  }
+}
+
+async function* packContent({ handle, stats }: OpenFile): AsyncGenerator<Buffer> {
+  await using file = await open(pathIn(handle), constants.O_RDONLY | constants.O_NONBLOCK);
+  // A log that keeps growing must not keep the stream from its end.
+  for (let leftBytes = Number(stats.size); ;) {
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(Math.min(leftBytes, MAX_FRAME_BYTES)));
+    yield frameOf(buffer.subarray(0, bytesRead));
+    if (bytesRead === 0) return;
+    leftBytes -= bytesRead;
+  }
+}
+
+function frameOf(payload: Buffer): Buffer {
+  const length = Buffer.alloc(LENGTH_BYTES);
+  length.writeUInt32BE(payload.length);
+  return Buffer.concat([length, payload]);
+}
+
+/**
+ * Writes a tree durably into an empty directory that only root can enter.
+ * @throws `invalid_argument` if the stream is damaged
+ */
+export async function unpackTree(
+  stream: AsyncIterable<Buffer>,
+  into: FileHandle,
+  advance: () => void,
+): Promise<void> {
+  const frames = framesOf(stream, advance);
+  const directories = new Map<string, Entry | null>([['.', null]]);
+  for await (const frame of frames) {
+    const entry = entryShape.safeParse(parseJson(frame.toString())).data;
+    // Only a directory of this stream can have entries, so nothing is written through one of its links.
+    if (entry === undefined || !directories.has(path.dirname(entry.name)))
+      throw damaged(`it has the invalid entry ${quote(entry?.name ?? '', 200)}`);
+    const target = pathIn(into, entry.name);
+    if (entry.type === 'directory') {
+      await mkdir(target, 0o700);
+      directories.set(entry.name, entry);
+    } else if (entry.type === 'file') await unpackFile(frames, target, entry);
+    else {
+      await symlink(entry.linkname ?? '', target);
+      await setAttributes(target, entry);
+    }
+  }
+  for (const [name, entry] of [...directories].toReversed()) {
+    if (entry) await setAttributes(pathIn(into, name), entry);
+    await syncPath(pathIn(into, name));
+    advance();
+  }
+}
+
+async function unpackFile(frames: AsyncIterator<Buffer, void>, target: string, entry: Entry): Promise<void> {
+  await using file = await open(target, 'wx', 0o600);
+  for (;;) {
+    const frame = await frames.next();
+    if (frame.done) throw damaged('it ends within a file');
+    if (frame.value.length === 0) break;
+    await file.appendFile(frame.value);
+  }
+  await setAttributes(target, entry);
+  await file.sync();
+}
+
+async function setAttributes(target: string, { gid, mode, mtime, type, uid }: Entry): Promise<void> {
+  await lchown(target, uid, gid);
+  if (type !== 'symlink') await chmod(target, mode);
+  await lutimes(target, mtime, mtime);
+}
+
+async function* framesOf(stream: AsyncIterable<Buffer>, advance: () => void): AsyncGenerator<Buffer, void> {
+  let pending = Buffer.alloc(0);
+  for await (const chunk of stream) {
+    pending = Buffer.concat([pending, chunk]);
+    while (pending.length >= LENGTH_BYTES) {
+      const end = LENGTH_BYTES + pending.readUInt32BE();
+      if (end > LENGTH_BYTES + MAX_FRAME_BYTES) throw damaged('a frame is too long');
+      if (pending.length < end) break;
+      advance();
+      yield pending.subarray(LENGTH_BYTES, end);
+      pending = pending.subarray(end);
+    }
+  }
+  if (pending.length > 0) throw damaged('it ends within a frame');
+}
+
+function damaged(why: string): AppError {
+  return new AppError('invalid_argument', `the copy of a directory is damaged: ${why}`);
+}

@@ -1,0 +1,56 @@
+/** Decides what a move copies of the directory of a project, and of the git checkout around it. */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { forShell, plain } from '../../../lib/text.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Definition } from '../model/definition.js';
+import type { Place } from '../model/place.js';
+import { dataPathOf, isInPlace } from '../places/own-directories.js';
+import { below, findOwnDirectories, HOME, surveyDirectory } from '../places/survey.js';
+import type { DirectoryCopy } from '../sending/own-directories.js';
+import { loss, note, type PreflightFinding } from './findings.js';
+
+export interface DirectoriesPlan {
+  readonly findings: PreflightFinding[];
+  readonly directoryCopies: DirectoryCopy[];
+}
+
+/** @param replaces see `DirectoryCopy` */
+export async function planOwnDirectories(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  definition: Definition,
+  replaces: boolean,
+): Promise<DirectoriesPlan> {
+  const { deployment, project } = definition;
+  const places = await deps.tracker.placesOf(ctx, definition);
+  const directories = await findOwnDirectories(ctx, deps, deployment);
+  // paths.ts decides about what containers mount. Build contexts go along, and so does what root keeps.
+  const goesAlong = ({ isLeftOut, kind, mounts }: Place) =>
+    kind === 'project files' && !isLeftOut && mounts.length === 0;
+  const staying = places.filter((place) => !goesAlong(place));
+  const plan: DirectoriesPlan = { findings: [], directoryCopies: [] };
+  for (const directory of directories.filter((one) => !isInPlace(staying, one))) {
+    const { omitted, realPath, unsaved } = await surveyDirectory(
+      ctx,
+      deps,
+      { deployment, places },
+      directory,
+    );
+    for (const { path: file, reason } of unsaved) {
+      const text = plain(`${file} is not copied, because ${reason}`);
+      const leaveOut = `docker openebs project protect ${project} --exclude ${forShell(plain(file))}`;
+      plan.findings.push(
+        HOME.test(file) ? note(text) : loss(`${text}. Copy it yourself. To leave it out: ${leaveOut}`),
+      );
+    }
+    if (unsaved.some((one) => one.path === directory)) continue;
+    const isSent = (name: string) =>
+      places.some((one) => goesAlong(one) && one.source === path.join(directory, name));
+    const others = below(directory, [...directories, ...staying.flatMap((one) => dataPathOf(one) ?? [])]);
+    const left = [...new Set([...omitted.filter((name) => !isSent(name)), ...others])];
+    plan.directoryCopies.push({ path: directory, realPath, omitted: left, replaces });
+    plan.findings.push(note(plain(`the other files in ${directory} go along`)));
+  }
+  return plan;
+}

@@ -1,0 +1,228 @@
+/** Finds the directories of a project on the disk, and what a backup or a move leaves out of them. */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import {
+  type Branch,
+  exceeds,
+  measureBranches,
+  type TreeSize,
+} from '../../../dataplane/user-files/large-trees.js';
+import { openPath, type PathRules, realPathOf } from '../../../dataplane/user-files/open-path.js';
+import { hasEntry } from '../../../dataplane/user-files/set-aside.js';
+import { composeSourceOf } from '../../../docker/compose-source.js';
+import { labelsOf } from '../../../docker/container-labels.js';
+import { hasCode } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
+import type { Core } from '../../core.js';
+import type { Deployment } from '../model/deployment.js';
+import type { Place } from '../model/place.js';
+import type { OwnDirectories } from '../model/state.js';
+import { findUserDisks } from './disks.js';
+import { dataPathOf, isInPlace } from './own-directories.js';
+import { hasNoData } from './places.js';
+import { MAX_FILES, type Scan } from './scan.js';
+
+type Unsaved = OwnDirectories['unsaved'][number];
+
+/** What is in one directory, besides the places that have their own backups. */
+export interface Survey extends TreeSize {
+  /** As the project names it. */
+  readonly path: string;
+  readonly realPath: string;
+  /** The relative paths that are left out: those of others, and `unsaved`. */
+  readonly omitted: readonly string[];
+  /** It has the directory itself if nothing of that is saved. */
+  readonly unsaved: readonly Unsaved[];
+}
+
+/** Nobody has asked for a backup of these files, so they must not fill a repository. */
+const LIMIT: TreeSize = { bytes: 2 ** 30, files: MAX_FILES };
+const TOO_LARGE = 'the directory of a project is saved only up to 1 GiB and 50,000 files';
+/** With more gaps than these in a directory, the user must decide about all of it. */
+const MAX_LARGE_BRANCHES = 10;
+/** These have keys, mail and browser profiles, which must not leave the host unless root says so. */
+export const HOME = /^\/(root|home|home\/[^/]+)$/;
+
+export interface SurveyedProject {
+  readonly deployment: Deployment;
+  readonly places: readonly Place[];
+}
+
+/**
+ * Returns the new state of a project's directories.
+ * @param scans gets one for each of them. Without it, nothing is measured
+ */
+export async function surveyOwnDirectories(
+  ctx: Ctx,
+  core: Core,
+  { deployment, places }: SurveyedProject,
+  scans?: Map<string, Scan>,
+): Promise<OwnDirectories> {
+  const used = places.filter(({ isUnused }) => !isUnused);
+  const found = await findOwnDirectories(ctx, core, deployment);
+  const own = found.filter((one) => !isInPlace(used, one));
+  const state: OwnDirectories = { of: deployment.source.directory, paths: [], unsaved: [] };
+  const answered = places.filter(({ isLeftOut, isUnused }) => isUnused && isLeftOut).map(({ key }) => key);
+  for (const directory of own) {
+    const measures = scans !== undefined && !answered.includes(directory);
+    const survey = measures ? await surveyDirectory(ctx, core, { deployment, places }, directory) : null;
+    const unsaved = survey?.unsaved ?? refusalOf(directory);
+    state.unsaved.push(...unsaved);
+    if (unsaved.some((one) => one.path === directory)) continue;
+    state.paths.push(directory);
+    if (survey) scans?.set(directory, scanOf(survey));
+  }
+  return state;
+}
+
+function scanOf({ bytes, files, omitted }: Survey): Scan {
+  return { type: 'directory', bytes, files, omitted, isMounted: false, database: undefined };
+}
+
+/** Returns a place for each of these paths that exists in the directory, so that it can be left out. */
+export async function findUnusedPlaces(
+  ctx: Ctx,
+  { userDisk }: Core,
+  { deployment: { source }, places }: SurveyedProject,
+  typed: readonly string[],
+): Promise<Place[]> {
+  const found: Place[] = [];
+  for (const key of typed.map((one) => path.resolve('/', source.directory, one))) {
+    const around = places.filter((place) => isWithin(key, dataPathOf(place) ?? ''));
+    const isUnused = around.length > 0 && around.every((place) => place.isUnused);
+    if (isUnused && (await userDisk.kindOf(ctx, key)) !== 'missing')
+      found.push({
+        kind: 'project files',
+        source: key,
+        key,
+        mounts: [],
+        isLeftOut: false,
+        stopsForBackup: false,
+      });
+  }
+  return found;
+}
+
+/** Returns the top of the git checkout if that is above the project, and then its directory. */
+export async function findOwnDirectories(
+  ctx: Ctx,
+  { node, userDisk }: Core,
+  { files, home = node, source: { directory } }: Deployment,
+): Promise<string[]> {
+  // A label alone names no directory: the host must have read a file of the project there.
+  const isRead = files.some(
+    (file) => file.copy !== null && file.mount === undefined && isWithin(file.path, directory),
+  );
+  if (home !== node || !isRead || hasNoData(directory)) return [];
+  if ((await userDisk.kindOf(ctx, directory)) === 'missing') return [];
+  const checkout = await userDisk
+    .access(ctx, 'read', directory, (rules) => findCheckout(directory, rules))
+    .catch((reason: unknown) => {
+      // The survey of the directory reports it.
+      if (hasCode(reason, 'conflict')) return directory;
+      throw reason;
+    });
+  return [...new Set([checkout ?? directory, directory])];
+}
+
+async function findCheckout(directory: string, rules: PathRules): Promise<string | null> {
+  const real = await realPathOf(directory, rules);
+  for (let top = directory; !hasNoData(top) && !HOME.test(top); top = path.dirname(top)) {
+    const realTop = await realPathOf(top, rules);
+    // Behind a link, the project is no part of what is above that link.
+    if (path.join(realTop, path.relative(top, directory)) !== real) break;
+    if (await hasEntry(path.join(rules.root, realTop, '.git'))) return top;
+  }
+  return null;
+}
+
+/**
+ * Measures a directory without the places in it, and decides what is too large.
+ * @throws `unavailable` if its disk does not answer
+ */
+export async function surveyDirectory(
+  ctx: Ctx,
+  core: Core,
+  project: SurveyedProject,
+  directory: string,
+): Promise<Survey> {
+  const nothing = { path: directory, realPath: directory, bytes: 0, files: 0, omitted: [] };
+  if (HOME.test(directory)) return { ...nothing, unsaved: refusalOf(directory) };
+  const foreign = await findForeignPaths(ctx, core, project.deployment);
+  const own = [
+    project.deployment.source.directory,
+    ...project.places.flatMap((one) => dataPathOf(one) ?? []),
+  ];
+  const mountpoints = await findUserDisks(core);
+  try {
+    return await core.userDisk.access(ctx, 'read', directory, async (rules, advance) => {
+      await using opened = await openPath(directory, { ...rules, followsInside: false });
+      const { found, realPath } = opened;
+      if (!found?.stats.isDirectory()) return { ...nothing, unsaved: refusal(directory, 'it is gone') };
+      if (HOME.test(realPath)) return { ...nothing, unsaved: refusalOf(directory, realPath) };
+      const ofOthers = [...below(directory, [...own, ...foreign]), ...below(realPath, foreign)];
+      const disks = outermost(below(realPath, mountpoints)).filter(
+        (disk) => !ofOthers.some((one) => isWithin(disk, one)),
+      );
+      const skipped = outermost([...ofOthers, ...disks]);
+      const { large, rest } = splitBySize(await measureBranches(found, { skipped, advance }, LIMIT));
+      if (large.length > MAX_LARGE_BRANCHES) return { ...nothing, unsaved: refusal(directory, TOO_LARGE) };
+      const unsaved = [
+        ...disks.flatMap((name) => refusal(path.join(directory, name), 'it is another disk')),
+        ...large.flatMap((name) => refusal(path.join(directory, name), TOO_LARGE)),
+      ];
+      return { ...rest, path: directory, realPath, omitted: [...skipped, ...large], unsaved };
+    });
+  } catch (reason) {
+    if (!hasCode(reason, 'conflict')) throw reason;
+    return { ...nothing, unsaved: refusal(directory, reason.message) };
+  }
+}
+
+/** The data and the secrets of other projects belong into their own backups. */
+async function findForeignPaths(ctx: Ctx, core: Core, { source }: Deployment): Promise<string[]> {
+  const { config, engine, pathMounts, paths } = core;
+  const ofProjects = (await engine.list(ctx, 'containers')).flatMap((container) => {
+    const { directory } = composeSourceOf(labelsOf(container));
+    const written = container.Mounts.filter(({ RW, Type }) => Type === 'bind' && RW);
+    return directory === '' ? [] : [directory, ...written.map(({ Source }) => Source)];
+  });
+  return [
+    ...ofProjects.filter((one) => !isWithin(source.directory, one)),
+    ...pathMounts.all().map((one) => one.path),
+    paths.state,
+    config.dataDirectory ?? paths.state,
+  ];
+}
+
+/** Takes the largest branches out, until the rest is within the limit. */
+function splitBySize(branches: readonly Branch[]): { readonly large: string[]; readonly rest: TreeSize } {
+  const shareOf = ({ bytes, files }: TreeSize) => Math.max(bytes / LIMIT.bytes, files / LIMIT.files);
+  const large: string[] = [];
+  let rest: TreeSize = { bytes: 0, files: 0 };
+  for (const branch of branches.toSorted((one, other) => shareOf(one) - shareOf(other))) {
+    const sum = { bytes: rest.bytes + branch.bytes, files: rest.files + branch.files };
+    if (exceeds(sum, LIMIT)) large.push(branch.name);
+    else rest = sum;
+  }
+  return { large: large.toSorted(), rest };
+}
+
+/** Returns the relative paths of those that are below the directory. */
+export function below(directory: string, paths: readonly string[]): string[] {
+  return paths
+    .filter((one) => isWithin(one, directory))
+    .flatMap((one) => path.relative(directory, one) || []);
+}
+
+function outermost(paths: readonly string[]): string[] {
+  return [...new Set(paths)].filter((one) => !paths.some((other) => one.startsWith(`${other}/`)));
+}
+
+function refusalOf(directory: string, realPath = directory): Unsaved[] {
+  return HOME.test(realPath) ? refusal(directory, 'it is a home directory') : [];
+}
+
+function refusal(file: string, reason: string): Unsaved[] {
+  return [{ path: file, reason }];
+}

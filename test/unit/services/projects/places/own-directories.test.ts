@@ -1,0 +1,261 @@
+/** The directory of a project on a real disk: what a survey leaves out, and what a move brings. */
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative } from 'node:path';
+import { Readable } from 'node:stream';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { merge } from '../../../../../src/dataplane/user-files/merge.js';
+import { openDirectory } from '../../../../../src/dataplane/user-files/saved-files.js';
+import { unpackTree } from '../../../../../src/dataplane/user-files/tree-stream.js';
+import type { Core } from '../../../../../src/services/core.js';
+import type { Deployment } from '../../../../../src/services/projects/model/deployment.js';
+import type { Place } from '../../../../../src/services/projects/model/place.js';
+import { placesOfOwnDirectories } from '../../../../../src/services/projects/places/own-directories.js';
+import type { Scan } from '../../../../../src/services/projects/places/scan.js';
+import { surveyOwnDirectories } from '../../../../../src/services/projects/places/survey.js';
+import {
+  receiveDirectory,
+  sendDirectory,
+} from '../../../../../src/services/projects/sending/own-directories.js';
+import { realDisk } from '../../../../fakes/real-disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
+
+let top: string;
+const at = (name: string) => join(top, name);
+
+beforeEach(() => {
+  top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'own-')));
+  onTestFinished(() => {
+    fs.rmSync(top, { recursive: true });
+  });
+});
+
+/** A number is the size of a sparse file. */
+function write(files: Record<string, string | number>): void {
+  for (const [name, content] of Object.entries(files)) {
+    fs.mkdirSync(dirname(at(name)), { recursive: true });
+    fs.writeFileSync(at(name), typeof content === 'string' ? content : '');
+    if (typeof content === 'number') fs.truncateSync(at(name), content);
+  }
+}
+
+function filesIn(directory: string): Record<string, string> {
+  const found = fs.readdirSync(at(directory), { recursive: true, withFileTypes: true });
+  const paths = found.filter((one) => one.isFile()).map(({ name, parentPath }) => join(parentPath, name));
+  const nameOf = (path: string) => relative(at(directory), path).replace(/\.before-move-\d+-\d+/, '.kept');
+  return Object.fromEntries(paths.map((path) => [nameOf(path), fs.readFileSync(path, 'utf8')]));
+}
+
+/** @param projects the directories of the projects that have containers, by their names */
+function hostAt(root: string, projects: Record<string, string> = {}, disks: string[] = []): Core {
+  const containers = Object.entries(projects).map(([name, directory]) => ({
+    Labels: {
+      'com.docker.compose.project': name,
+      'com.docker.compose.config-hash': 'hash',
+      'com.docker.compose.project.working_dir': directory,
+    },
+    Names: [`/${name}`],
+    Mounts: [],
+  }));
+  return stub<Core>({
+    node: 'one',
+    userDisk: Object.assign(realDisk(root), { mountpoints: () => Promise.resolve(disks) }),
+    engine: stub({ list: () => Promise.resolve(containers as never) }),
+    pathMounts: stub({ all: () => [] }),
+    paths: stub({ state: '/var/lib/openebs' }),
+    config: stub({ dataDirectory: undefined }),
+  });
+}
+
+describe('a survey', () => {
+  const GIB = 2 ** 30;
+  const placeAt = (source: string, fields: Partial<Place> = {}) =>
+    ({ kind: 'directory', source, key: source, mounts: [], isLeftOut: false, ...fields }) as Place;
+
+  async function survey(directory: string, places: Place[] = [], host = hostAt(top)) {
+    const files = [{ path: `${directory}/compose.yaml`, copy: {} }];
+    const deployment = { source: { directory }, files } as unknown as Deployment;
+    const scans = new Map<string, Scan>();
+    const { paths, unsaved } = await surveyOwnDirectories(ctx, host, { deployment, places }, scans);
+    const omitted = Object.fromEntries([...scans].map(([path, scan]) => [path, scan.omitted]));
+    return { paths, unsaved: unsaved.map(({ path }) => path), omitted };
+  }
+
+  it('leaves out what is too large, and counts neither other places nor leftovers', async () => {
+    write({
+      'srv/shop/.git/HEAD': 'main',
+      'srv/shop/dump.sql': 2 * GIB,
+      'srv/shop/data/db/rows': 2 * GIB,
+      'srv/shop/data/old/rows': 2 * GIB,
+      'srv/shop/data/readme': 'small',
+      'srv/shop/db.before-restore-1/rows': 2 * GIB,
+    });
+    expect(await survey('/srv/shop', [placeAt('/srv/shop/data/db')])).toEqual({
+      paths: ['/srv/shop'],
+      unsaved: ['/srv/shop/data/old', '/srv/shop/dump.sql'],
+      omitted: { '/srv/shop': ['data/db', 'data/old', 'dump.sql'] },
+    });
+  });
+
+  it('gives up the largest first if only their sum is too large', async () => {
+    write({ 'srv/shop/large': 0.75 * GIB, 'srv/shop/medium': 0.5 * GIB });
+    expect((await survey('/srv/shop')).unsaved).toEqual(['/srv/shop/large']);
+  });
+
+  it('reports a disk in the directory', async () => {
+    write({ 'srv/shop/nas/film': '' });
+    const found = await survey('/srv/shop', [], hostAt(top, {}, ['/srv/shop/nas']));
+    expect(found).toMatchObject({ unsaved: ['/srv/shop/nas'], omitted: { '/srv/shop': ['nas'] } });
+  });
+
+  it('adds the checkout above the project, without the other projects in it', async () => {
+    write({ 'srv/stacks/.git/HEAD': '', 'srv/stacks/shop/run.sh': '', 'srv/stacks/blog/.env': '' });
+    const host = hostAt(top, { shop: '/srv/stacks/shop', blog: '/srv/stacks/blog' });
+    expect(await survey('/srv/stacks/shop', [], host)).toEqual({
+      paths: ['/srv/stacks', '/srv/stacks/shop'],
+      unsaved: [],
+      omitted: { '/srv/stacks': ['shop', 'blog'], '/srv/stacks/shop': [] },
+    });
+  });
+
+  it('takes no home directory, neither as that of the project nor as its checkout', async () => {
+    write({ 'home/ada/.git/HEAD': '', 'home/ada/shop/run.sh': '' });
+    expect((await survey('/home/ada/shop')).paths).toEqual(['/home/ada/shop']);
+    expect(await survey('/home/ada')).toMatchObject({ paths: [], unsaved: ['/home/ada'] });
+  });
+
+  it('adds nothing if a build or a container uses the whole directory', async () => {
+    write({ 'srv/shop/Dockerfile': '' });
+    expect((await survey('/srv/shop', [placeAt('/srv/shop', { kind: 'project files' })])).paths).toEqual([]);
+  });
+
+  it('ends a gap with either answer of the user', () => {
+    const unsaved = ['a', 'b', 'c'].map((name) => ({ path: `/srv/shop/${name}`, reason: 'too large' }));
+    const answers = { kept: ['/srv/shop/a', '/srv/other'], excluded: ['/srv/shop/b'] };
+    const places = placesOfOwnDirectories({ of: '/srv/shop', paths: ['/srv/shop'], unsaved }, answers, []);
+    expect(places.map(({ kind, source }) => `${source}: ${kind}`)).toEqual([
+      '/srv/shop: project files',
+      '/srv/shop/a: project files',
+      '/srv/shop/b: project files',
+      '/srv/shop/c: unsaved files',
+    ]);
+  });
+});
+
+describe('a move', () => {
+  const OLD = {
+    '.git/HEAD': 'new commit',
+    '.git/objects/new': 'object',
+    'compose.yaml': 'same',
+    'scripts/deploy.sh': 'new',
+    'scripts/large': 'x'.repeat(600_000),
+    empty: '',
+  };
+  const FORMER = {
+    '.git/HEAD': 'old commit',
+    '.git/refs/own': 'branch',
+    'scripts/deploy.sh': 'old',
+    own: '',
+  };
+  const inside = (directory: string, files: Record<string, string>) =>
+    Object.fromEntries(Object.entries(files).map(([name, text]) => [`${directory}/${name}`, text]));
+
+  function move(projects: Record<string, string> = {}): Promise<string[]> {
+    write({
+      ...inside('old/srv/shop', OLD),
+      'old/srv/shop/data/rows': '',
+      'new/srv/shop/compose.yaml': 'same',
+    });
+    fs.chmodSync(at('old/srv/shop/scripts/deploy.sh'), 0o750);
+    const link = stub<Core['link']>({
+      async stream(caller, _node, _route, { body, input }) {
+        const notes = await receiveDirectory(caller, hostAt(at('new'), projects), input as never, body);
+        return Readable.from([JSON.stringify(notes)]);
+      },
+    });
+    const copy = { path: '/srv/shop', realPath: '/srv/shop', omitted: ['data'], replaces: true };
+    return sendDirectory(
+      ctx,
+      { link, userDisk: realDisk(at('old')) },
+      { node: 'two', project: 'shop' },
+      copy,
+    );
+  }
+
+  it('brings files, modes and links, but no places, and can be repeated', async () => {
+    write({ 'old/srv/shop/empty': '' });
+    fs.symlinkSync('/etc/passwd', at('old/srv/shop/link'));
+    expect([await move(), await move()]).toEqual([[], []]);
+    expect(filesIn('new/srv')).toEqual(inside('shop', OLD));
+    expect(fs.statSync(at('new/srv/shop/scripts/deploy.sh')).mode & 0o777).toBe(0o750);
+    expect(fs.readlinkSync(at('new/srv/shop/link'))).toBe('/etc/passwd');
+    expect(fs.readdirSync(at('new/srv/shop')).toSorted()).toEqual([
+      '.git',
+      'compose.yaml',
+      'empty',
+      'link',
+      'scripts',
+    ]);
+  });
+
+  it('keeps what an earlier stay has left, and mixes no two repositories', async () => {
+    write(inside('new/srv/shop', FORMER));
+    expect(await move()).toEqual([expect.stringContaining('another version of .git, scripts/deploy.sh')]);
+    const { own, ...replaced } = FORMER;
+    expect(filesIn('new/srv')).toEqual({
+      ...inside('shop', { ...OLD, own }),
+      ...inside('shop.kept', replaced),
+    });
+  });
+
+  it('leaves a checkout alone that another project uses there', async () => {
+    write(inside('new/srv/shop', FORMER));
+    expect(await move({ blog: '/srv/shop/blog' })).toEqual([expect.stringContaining('stays as it is')]);
+    expect(filesIn('new/srv/shop')).toEqual({ ...FORMER, 'compose.yaml': 'same' });
+  });
+
+  it.each([
+    ['a path that leads out', [{ name: '../file', type: 'directory' }]],
+    [
+      'an entry below a link',
+      [
+        { name: 'link', type: 'symlink', linkname: '..' },
+        { name: 'link/file', type: 'directory' },
+      ],
+    ],
+  ])('rejects %s', async (_, entries) => {
+    const own = { mode: 0o700, uid: process.getuid!(), gid: process.getgid!(), mtime: 0, linkname: null };
+    const frames = entries.flatMap((entry) => {
+      const json = Buffer.from(JSON.stringify({ ...own, ...entry }));
+      return [Buffer.from([0, 0, 0, json.length]), json];
+    });
+    await using into = await openDirectory(at('staging'));
+    await expect(unpackTree(Readable.from(frames), into, () => undefined)).rejects.toThrow('is damaged');
+    expect(fs.readdirSync(top)).toEqual(['staging']);
+  });
+});
+
+it('a restore adds only what is missing, and writes through no link', async () => {
+  write({
+    'saved/.git/refs/old': '',
+    'saved/run.sh': 'saved',
+    'saved/conf/a': 'saved',
+    'saved/conf/b': 'saved',
+    'saved/linked/file': 'saved',
+    'saved/app.ini': 'saved',
+    'live/.git/HEAD': 'newer',
+    'live/conf/a': 'newer',
+    'outside/own': '',
+  });
+  fs.symlinkSync(at('outside'), at('live/linked'));
+  fs.mkdirSync(at('live/app.ini'));
+  await using saved = await openDirectory(at('saved'));
+  await using live = await openDirectory(at('live'));
+  const { added, different } = await merge(saved, live, { advance: () => undefined });
+  expect(added.toSorted()).toEqual(['app.ini', 'conf/b', 'run.sh']);
+  expect(different.toSorted()).toEqual(['.git', 'conf/a', 'linked']);
+  expect(fs.readdirSync(at('live/.git'))).toEqual(['HEAD']);
+  expect(filesIn('live/conf')).toEqual({ a: 'newer', b: 'saved' });
+  expect([fs.readdirSync(at('saved')), fs.readdirSync(at('outside'))]).toEqual([[], ['own']]);
+});
