@@ -40,7 +40,12 @@ export const findVersions: Run<FindOptions, readonly JsonOf<typeof versionRowJso
     repository === undefined
       ? `--snapshot ${id}`
       : `--at ${id}${repositories.length > 1 ? ` --repo ${repository}` : ''}`;
-  const items = versions.map((one) => ({ repository: undefined, modifiedAt: undefined, ...one, options: optionsOf(one) }));
+  const items = versions.map((one) => ({
+    repository: undefined,
+    modifiedAt: undefined,
+    ...one,
+    options: optionsOf(one),
+  }));
   const rowOf = (one: (typeof items)[number]) => [
     one.id,
     one.source,

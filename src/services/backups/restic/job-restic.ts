@@ -26,7 +26,14 @@ import {
 } from './data-commands.js';
 import { failureOf, isFailedRemoval, isFullAt, repositoryError } from './failures.js';
 import type { RepositoryLocks } from './locks.js';
-import { parseDamagedIds, parseEntries, parseFound, type ResticSummary, restoreStatus, sizesOf } from './messages.js';
+import {
+  parseDamagedIds,
+  parseEntries,
+  parseFound,
+  type ResticSummary,
+  restoreStatus,
+  sizesOf,
+} from './messages.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -289,7 +296,12 @@ export class JobRestic implements Restic {
       const wanted = batch.flatMap((id) => {
         const part = parts.get(id);
         const snapshot = part ? shared.snapshotIdOf(part) : id;
-        return paths.map((path) => ({ id, path, snapshot, there: part ? pathInPart(part.name, path) : path }));
+        return paths.map((path) => ({
+          id,
+          path,
+          snapshot,
+          there: part ? pathInPart(part.name, path) : path,
+        }));
       });
       const snapshots = new Set(wanted.map(({ snapshot }) => `--snapshot=${snapshot}`));
       const patterns = new Set(wanted.map(({ there }) => literalPattern(there)));

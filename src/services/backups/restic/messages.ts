@@ -94,15 +94,13 @@ const findings = z.array(z.object({ snapshot: id, matches: z.array(match) }));
 
 /** Reads the answer to `find`. */
 export function parseFound(text: string): FoundFile[] {
-  return findings
-    .parse(parseJson(text))
-    .flatMap(({ matches, snapshot }) =>
-      matches.map(({ mtime, path, size, type }) => ({
-        id: snapshot,
-        path,
-        type,
-        sizeBytes: size,
-        modifiedAt: mtime,
-      })),
-    );
+  return findings.parse(parseJson(text)).flatMap(({ matches, snapshot }) =>
+    matches.map(({ mtime, path, size, type }) => ({
+      id: snapshot,
+      path,
+      type,
+      sizeBytes: size,
+      modifiedAt: mtime,
+    })),
+  );
 }

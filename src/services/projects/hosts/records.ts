@@ -18,7 +18,14 @@ import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.
 const PREFIX = `${keys.root}projects/`;
 
 const summaryShape = projectStateShape
-  .omit({ databases: true, knownVolumes: true, ownDirectories: true, realPaths: true, smallDirectories: true, unmountedLogs: true })
+  .omit({
+    databases: true,
+    knownVolumes: true,
+    ownDirectories: true,
+    realPaths: true,
+    smallDirectories: true,
+    unmountedLogs: true,
+  })
   .extend({
     name: z.string().refine(isProjectName),
     hasContainers: z.boolean(),

@@ -59,7 +59,9 @@ export const restoreBackups: Run<RestoreOptions, JsonOf<typeof restorationJson>>
   if (snapshot !== undefined) return restoreFromSnapshot(context, call.options, snapshot);
   if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
   if (call.options.all)
-    return restoreAll(context, request, call.options, (one, onPlan) => carryOut(context, one, call.options, onPlan));
+    return restoreAll(context, request, call.options, (one, onPlan) =>
+      carryOut(context, one, call.options, onPlan),
+    );
   if (project === undefined || paths.length === 0) return carryOut(context, request, call.options);
   const listings = await findFiles(context, request);
   const passedOver = listings[0]?.notes ?? [];

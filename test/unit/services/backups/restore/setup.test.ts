@@ -6,6 +6,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { KnownVolumes } from '../../../../../src/volumes/records/known-volumes.js';
 import { buildRestic } from '../../../../../src/services/backups/restic/build.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import type { RepositorySetup } from '../../../../../src/services/backups/restic/setup.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
 
 async function startWebhook(): Promise<string> {
@@ -88,7 +89,7 @@ it.each([
   await cluster.create('one', 'db', 'rows', {});
   await cluster.openebs('backup create db --yes');
   vi.spyOn(KnownVolumes.prototype, 'defaultPlacement').mockReturnValue('strategy=spread');
-  const { setup } = vi.mocked(buildRestic).mock.results[0]!.value as ReturnType<typeof buildRestic>;
+  const { setup } = vi.mocked(buildRestic).mock.results[0]!.value as { setup: RepositorySetup };
   if (!isEverywhere) setup.identify = () => Promise.reject(new RepositoryError('missing', 'no directory'));
   await cluster.openebs('backup restore db --as copy');
   expect(await cluster.openebs('volume ls')).toMatch(new RegExp(`^copy .* ${host} `, 'm'));
