@@ -59,14 +59,15 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
 
   it('brings the whole project back from its backup, and has rehearsed that', async () => {
     await wiki.run(
-      'mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project wiki',
+      'echo echo deployed >deploy.sh; mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project wiki',
     );
     expect(await wiki.run('docker openebs backup ls --why')).toMatch(/manual .* never expires/);
     expect(await wiki.run('docker openebs backup verify --project wiki')).toContain(
       'started, without a health check: app',
     );
-    await wiki.run('docker compose down; rm -r data/* library config compose.yaml');
+    await wiki.run('docker compose down; rm -r data/* library config compose.yaml deploy.sh');
     await wiki.run('docker openebs backup restore --project wiki --yes; docker compose up -d');
     expect(await read()).toBe('1 text picture light');
+    expect(await wiki.run('sh deploy.sh')).toBe('deployed');
   });
 });

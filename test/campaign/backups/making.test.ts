@@ -216,7 +216,7 @@ test('a schedule backs up a project with its files, and so does the command', as
   expect(await lastOperationEnded(host)).toMatchObject({ kind: 'scheduled backup', state: 'succeeded' });
   const files = await repository.run('restic ls -l --host project-shop latest');
   expect(files).toMatch(/^-rw-r----- +5 +6 .*shop\/db\.env$/m);
-  expect(await repository.run('restic find db.conf')).toContain('/data/db.conf');
+  expect(await repository.run('restic find db.conf')).toMatch(/\/data\/(\S+\/)?db\.conf/);
   expect(await repository.run('restic dump --host shop_data latest /openebs/volume.json')).toContain(
     '"com.docker.compose.project": "shop"',
   );
@@ -224,7 +224,7 @@ test('a schedule backs up a project with its files, and so does the command', as
   await shop.run(`${compose} down -t 1`);
   expect(
     (await backUp(host, '--project shop')).backups.map(({ name }) => name.split('-')[0]).toSorted(),
-  ).toEqual(['shop_data', 'shop_db.conf', 'shop_files', 'shop_logs']);
+  ).toEqual(['shop_data', 'shop_db.conf', 'shop_files', 'shop_logs', 'shop_shop']);
   expect(await repository.run(`restic dump --host project-shop latest /files${shop.directory}/db.env`)).toBe(
     'PASSWORD=secret',
   );

@@ -343,8 +343,8 @@ async function handOver(ctx: Ctx, deps: ProjectDeps, operation: Running): Promis
     to: parameters.node,
   });
   const uncopied = [
-    ...(await copyComposeFiles(ctx, deps, plan)),
     ...(await copyDirectories(ctx, deps, plan, operation)),
+    ...(await copyComposeFiles(ctx, deps, plan)),
   ];
   await operation.saveCheckpoint(ctx, { uncopied });
   await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));

@@ -1,4 +1,5 @@
 /** Finds the directories of a project on the disk, and what a backup or a move leaves out of them. */
+import { lstat } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import {
@@ -7,11 +8,12 @@ import {
   measureBranches,
   type TreeSize,
 } from '../../../dataplane/user-files/large-trees.js';
-import { openPath, type PathRules, realPathOf } from '../../../dataplane/user-files/open-path.js';
+import { type OpenFile, openPath, pathIn, type PathRules, realPathOf } from '../../../dataplane/user-files/open-path.js';
 import { hasEntry } from '../../../dataplane/user-files/set-aside.js';
 import { composeSourceOf } from '../../../docker/compose-source.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { hasCode } from '../../../errors.js';
+import { unlessMissing } from '../../../lib/files.js';
 import { isWithin } from '../../../lib/paths.js';
 import type { Core } from '../../core.js';
 import type { Deployment } from '../model/deployment.js';
@@ -164,7 +166,8 @@ export async function surveyDirectory(
       const disks = outermost(below(realPath, mountpoints)).filter(
         (disk) => !ofOthers.some((one) => isWithin(disk, one)),
       );
-      const skipped = outermost([...ofOthers, ...disks]);
+      const links = await findLinks(found, below(directory, usedPathsOf(project)), [...ofOthers, ...disks]);
+      const skipped = outermost([...ofOthers, ...disks, ...links]);
       const { large, rest } = splitBySize(await measureBranches(found, { skipped, advance }, LIMIT));
       if (large.length > MAX_LARGE_BRANCHES) return { ...nothing, unsaved: refusal(directory, TOO_LARGE) };
       const unsaved = [
@@ -177,6 +180,27 @@ export async function surveyDirectory(
     if (!hasCode(reason, 'conflict')) throw reason;
     return { ...nothing, unsaved: refusal(directory, reason.message) };
   }
+}
+
+/** A restore and a move write at these paths, or into these directories. */
+function usedPathsOf({ deployment, places }: SurveyedProject): string[] {
+  return [...places.map(({ key }) => key), ...deployment.files.map((file) => path.dirname(file.path))];
+}
+
+/**
+ * Returns the links on the way to these relative paths. Another host gets directories in their place, because
+ * nothing is written through a link that has come from elsewhere.
+ */
+async function findLinks(top: OpenFile, paths: readonly string[], skipped: readonly string[]): Promise<string[]> {
+  const links: string[] = [];
+  for (const names of [...new Set(paths)].map((one) => one.split('/')))
+    for (let depth = 1; depth <= names.length; depth += 1) {
+      const way = names.slice(0, depth).join('/');
+      const stats = skipped.includes(way) ? null : await unlessMissing(lstat(pathIn(top.handle, way)));
+      if (stats?.isSymbolicLink()) links.push(way);
+      if (!stats?.isDirectory()) break;
+    }
+  return links;
 }
 
 /** The data and the secrets of other projects belong into their own backups. */

@@ -103,6 +103,13 @@ describe('a survey', () => {
     expect((await survey('/srv/shop')).unsaved).toEqual(['/srv/shop/large']);
   });
 
+  it('leaves out a link on the way to a place, and no other one', async () => {
+    write({ 'srv/shop/run.sh': '', 'disk/db/rows': '' });
+    for (const name of ['volumes', 'other']) fs.symlinkSync('../../disk', at(`srv/shop/${name}`));
+    const { omitted } = await survey('/srv/shop', [placeAt('/srv/shop/volumes/db')]);
+    expect(omitted).toEqual({ '/srv/shop': ['volumes'] });
+  });
+
   it('reports a disk in the directory', async () => {
     write({ 'srv/shop/nas/film': '' });
     const found = await survey('/srv/shop', [], hostAt(top, {}, ['/srv/shop/nas']));
