@@ -187,7 +187,7 @@ export class Copies {
     const real = await checkDirectory(ctx, this.#deps, directory ?? path.join(parent, name));
     const used = [
       origin.directory,
-      ...origin.places.filter(({ kind }) => kind !== 'no data').map(({ key }) => key),
+      ...origin.places.filter(({ isUnused, kind }) => kind !== 'no data' && !isUnused).map(({ key }) => key),
     ];
     const outer = used.find((one) => path.isAbsolute(one) && one !== '/' && isWithin(real, one));
     if (outer === undefined) return real;
