@@ -8,7 +8,13 @@ import {
   measureBranches,
   type TreeSize,
 } from '../../../dataplane/user-files/large-trees.js';
-import { type OpenFile, openPath, pathIn, type PathRules, realPathOf } from '../../../dataplane/user-files/open-path.js';
+import {
+  type OpenFile,
+  openPath,
+  pathIn,
+  type PathRules,
+  realPathOf,
+} from '../../../dataplane/user-files/open-path.js';
 import { hasEntry } from '../../../dataplane/user-files/set-aside.js';
 import { composeSourceOf } from '../../../docker/compose-source.js';
 import { labelsOf } from '../../../docker/container-labels.js';
@@ -191,7 +197,11 @@ function usedPathsOf({ deployment, places }: SurveyedProject): string[] {
  * Returns the links on the way to these relative paths. Another host gets directories in their place, because
  * nothing is written through a link that has come from elsewhere.
  */
-async function findLinks(top: OpenFile, paths: readonly string[], skipped: readonly string[]): Promise<string[]> {
+async function findLinks(
+  top: OpenFile,
+  paths: readonly string[],
+  skipped: readonly string[],
+): Promise<string[]> {
   const links: string[] = [];
   for (const names of [...new Set(paths)].map((one) => one.split('/')))
     for (let depth = 1; depth <= names.length; depth += 1) {

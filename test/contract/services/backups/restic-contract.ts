@@ -193,7 +193,10 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       expect(await restic.readFile(ctx, repository, description)).toBe('app-2');
       const entries = await restic.listFiles(ctx, repository, second, ['/']);
       expect(entries.map(({ path }) => path).toSorted()).toEqual(['/logs', '/top']);
-      const found = await restic.find(ctx, repository, { ids: [second], paths: ['/data/top', '/data/logs*'] });
+      const found = await restic.find(ctx, repository, {
+        ids: [second],
+        paths: ['/data/top', '/data/logs*'],
+      });
       expect(found).toMatchObject([{ id: second, path: '/data/top', sizeBytes: 3 }]);
       await restic.restore(ctx, repository, { id: second, dataDirectory, deletesOthers: true });
       expect(world.read()).toEqual({ '/top': 'one', '/logs/a': 'two' });
