@@ -10,6 +10,7 @@ import { unpackTree } from '../../../../../src/dataplane/user-files/tree-stream.
 import type { Core } from '../../../../../src/services/core.js';
 import type { Deployment } from '../../../../../src/services/projects/model/deployment.js';
 import type { Place } from '../../../../../src/services/projects/model/place.js';
+import { planOwnDirectories } from '../../../../../src/services/projects/move/own-directories.js';
 import { placesOfOwnDirectories } from '../../../../../src/services/projects/places/own-directories.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
 import { surveyOwnDirectories } from '../../../../../src/services/projects/places/survey.js';
@@ -135,6 +136,16 @@ describe('a survey', () => {
   it('adds nothing if a build or a container uses the whole directory', async () => {
     write({ 'srv/shop/Dockerfile': '' });
     expect((await survey('/srv/shop', [placeAt('/srv/shop', { kind: 'project files' })])).paths).toEqual([]);
+  });
+
+  it('lets a move send build contexts, but nothing that containers mount', async () => {
+    write({ 'srv/shop/app/Dockerfile': '', 'srv/shop/app/cache/page': '', 'srv/shop/dump.sql': 2 * GIB });
+    const places = [placeAt('/srv/shop/app', { kind: 'project files' }), placeAt('/srv/shop/app/cache')];
+    const deps = { ...hostAt(top), tracker: { placesOf: () => Promise.resolve(places) } };
+    const deployment = { source: { directory: '/srv/shop' }, files: [{ path: '/srv/shop/.env', copy: {} }] };
+    const plan = await planOwnDirectories(ctx, deps as never, { project: 'shop', deployment } as never, true);
+    expect(plan.directoryCopies).toMatchObject([{ path: '/srv/shop', omitted: ['dump.sql', 'app/cache'] }]);
+    expect(plan.findings.map(({ kind }) => kind)).toEqual(['loss', 'note']);
   });
 
   it('ends a gap with either answer of the user', () => {
