@@ -137,7 +137,8 @@ export function projectProblemsOf(
   const { name, places, protection } = project;
   const subject = projectSubject(deps, project);
   // Otherwise its volumes are the subjects, and it has nothing else to lose.
-  const hasOwnData = protection !== undefined || places.some((one) => isBackedUpInPlace(one) && !one.isUnused);
+  const hasOwnData =
+    protection !== undefined || places.some((one) => isBackedUpInPlace(one) && !one.isUnused);
   const ofBackups = hasOwnData ? backupProblemsOf(subject, Date.now()) : [];
   const awaitsFirst = protection !== undefined && subject.plan.schedule.size > 0 && !subject.summary.last;
   // An emptied repository is one problem of all its volumes, not one for each project.
