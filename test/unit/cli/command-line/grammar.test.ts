@@ -20,8 +20,8 @@ const DOCKER_VERBS = [
 ];
 /** Think twice before you add one. */
 const OWN_VERBS =
-  `accept add browse ca cancel clone default down drain explain failover forget label move protect recover release repair resize
-  restore rollback state-backup test unprotect verify voters`.split(/\s+/);
+  `accept add browse ca cancel clone default down drain explain failover find forget label move protect recover release repair
+  resize restore rollback state-backup test unprotect verify voters`.split(/\s+/);
 
 const withVerb = (verb: string) => commands.filter(({ name }) => name.endsWith(` ${verb}`));
 

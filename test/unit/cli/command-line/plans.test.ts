@@ -42,7 +42,8 @@ const STOPPING = [
 
 /** The other commands that need root, by the reason why they have no plan. */
 const OTHERS = {
-  'it only reads': 'backup browse, project inspect, dashboard, logs, placement explain, notify test',
+  'it only reads':
+    'backup browse, backup find, project inspect, dashboard, logs, placement explain, notify test',
   'it only adds':
     'backup create, backup verify, backup repo add, cluster state-backup, cluster token create, context update, notify add, ' +
     'pool create, pool resize, snapshot create, volume resize',
@@ -220,7 +221,10 @@ describe('without a name', () => {
   const lines = commands
     .filter((one) => one.options?.['project'] ?? one.arguments?.[0]?.type.placeholder === 'PROJECT')
     .flatMap(({ name, projectAlias }) => (OF_ALL.includes(name) ? [] : [name, projectAlias ?? []].flat()))
-    .map((name) => (name === 'project move' ? 'project move web2' : name));
+    .map(
+      (name) =>
+        ({ 'project move': 'project move web2', 'backup find': 'backup find --path a' })[name] ?? name,
+    );
 
   it.each(lines)('%s acts on the project of the directory, and elsewhere on none', async (line) => {
     const cwd = vi.spyOn(process, 'cwd').mockReturnValue('/srv/shop/config');
