@@ -63,7 +63,9 @@ it.each([
 it.each([
   ['none while the image is ahead, and its disk has plenty', diskOf(3, 20), false],
   ['some if the image has fallen behind', diskOf(1.5, 20), true],
-  ['some if both together have little', diskOf(3, 4), true],
+  ['none on a small disk of which a fifth is free', diskOf(3, 4), false],
+  ['some if both together have less than a tenth', diskOf(2.5, 0.5), true],
+  ['some if the image can get no more', diskOf(7, 0), true],
 ])('the volumes need balloons: %s', (_title, disk, needsBalloons) => {
   const ready = withoutGrowth(disk);
   expect(ready.freeBytes < enoughFreeBytes(ready)).toBe(needsBalloons);
