@@ -15,7 +15,6 @@ import {
   type PathRules,
   realPathOf,
 } from '../../../dataplane/user-files/open-path.js';
-import { hasEntry } from '../../../dataplane/user-files/set-aside.js';
 import { composeSourceOf } from '../../../docker/compose-source.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { hasCode } from '../../../errors.js';
@@ -139,7 +138,8 @@ async function findCheckout(directory: string, rules: PathRules): Promise<string
     const realTop = await realPathOf(top, rules);
     // Behind a link, the project is no part of what is above that link.
     if (path.join(realTop, path.relative(top, directory)) !== real) break;
-    if (await hasEntry(path.join(rules.root, realTop, '.git'))) return top;
+    // That of a submodule is a file, which names a directory in the checkout above.
+    if ((await unlessMissing(lstat(path.join(rules.root, realTop, '.git'))))?.isDirectory()) return top;
   }
   return null;
 }

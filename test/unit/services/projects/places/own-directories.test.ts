@@ -127,6 +127,11 @@ describe('a survey', () => {
     });
   });
 
+  it('adds the checkout that has the repository of a submodule', async () => {
+    write({ 'srv/all/.git/modules/shop/HEAD': '', 'srv/all/shop/.git': 'gitdir: ../.git/modules/shop' });
+    expect((await survey('/srv/all/shop')).paths).toEqual(['/srv/all', '/srv/all/shop']);
+  });
+
   it('takes no home directory, neither as that of the project nor as its checkout', async () => {
     write({ 'home/ada/.git/HEAD': '', 'home/ada/shop/run.sh': '' });
     expect((await survey('/home/ada/shop')).paths).toEqual(['/home/ada/shop']);
