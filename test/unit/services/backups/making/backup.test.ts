@@ -92,7 +92,13 @@ it('backs up a volume in use with its options and labels, and stops nothing', as
   expect(backup).toMatchObject({ kind: 'manual', lineage: (await cluster.read('db'))?.id });
   expect(volumeDescriptionShape.parse(JSON.parse(files['/openebs/volume.json']!))).toEqual({
     schema: 1,
-    existing: { cluster: 'cluster', lineages: [backup.lineage], projects: [] },
+    existing: { cluster: 'cluster', incarnation: 0, lineages: [backup.lineage], projects: [] },
+    // The password of its own repository is not in it.
+    setup: {
+      cluster: 'cluster',
+      notifications: [],
+      repositories: [{ name: 'main', id: expect.any(String) as string }],
+    },
     name: 'db',
     options: { size: '1 GiB', fs: 'ext4', pool: 'default', uid: '0', mount: 'noatime' },
     labels: { host: 'two' },
