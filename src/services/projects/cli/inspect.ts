@@ -3,7 +3,7 @@ import type { Run } from '../../../cli/command.js';
 import { facts, table } from '../../../cli/output/table.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectInspection } from '../inspection.js';
-import { describePlace, gapOf } from '../places/place.js';
+import { describePlace, gapOf, isLeftBehind } from '../places/place.js';
 import type { Place } from '../model/place.js';
 import { openProject } from './open-project.js';
 import { describeOriginals, findOriginals, notesOnOriginals } from './originals.js';
@@ -90,7 +90,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
       : 'in place';
   const texts: Record<Place['kind'], readonly [string, string]> = {
     volume: ['yes', isLeftOut ? 'left out' : 'from a snapshot'],
-    'borrowed volume': ['-', 'not its own'],
+    'borrowed volume': [isLeftBehind(place) ? 'no' : '-', 'not its own'],
     'local volume': ['no', inPlace],
     'foreign volume': ['no', 'GAP: another driver'],
     directory: [place.isSmall ? 'yes, as files' : 'no', inPlace],
