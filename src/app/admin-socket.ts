@@ -104,6 +104,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
   return [
     ...volumeRoutes({
       forget: (volume) => forgetVolume(ctx, records, volume),
+      adopt: (id, newName) => volumes.deps.adoption.adopt(ctx, id, newName),
       update: (volume, options) => updateVolume(ctx, volumes.deps, volume, options),
       resize: serving.resize,
     }),

@@ -1,4 +1,4 @@
-/** Lists, inspects and forgets volumes. */
+/** Lists, inspects, adopts and forgets volumes. */
 import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { UP_TO_DISK } from '../lib/size.js';
 import { quote } from '../lib/text.js';
@@ -10,7 +10,7 @@ import { facts, size } from './output/table.js';
 import type { ServiceViews, VolumeColumn } from './service-views.js';
 import { deletedHeads, deletedRow, withDeletedColumns } from './trash.js';
 import { hasNoLimit, NO_LIMIT } from './volume-size.js';
-import type { DeletedVolumeRow, forgottenVolumesJson, VolumeRow } from './json/volumes.js';
+import type { adoptedVolumeJson, DeletedVolumeRow, forgottenVolumesJson, VolumeRow } from './json/volumes.js';
 import type { JsonOf } from './json/shape.js';
 
 interface VolumeListOptions extends ListOptions {
@@ -55,6 +55,14 @@ export const inspectVolumes: Run<InspectOptions, readonly Volume[]> = async (cal
     (name) => volumes.find((volume) => volume.name === name) ?? notFound('volume', name, names),
   );
   return showFound(call, found, (volume) => details(volume, context.services));
+};
+
+export const adoptVolume: Run<{ readonly as: string | undefined }, JsonOf<typeof adoptedVolumeJson>> = async (
+  { names: [id = ''], options },
+  { admin },
+) => {
+  const { name } = await admin.post('/v1/volumes/adopt', { id, newName: options.as });
+  return { document: { volume: name }, text: `${name}\n` };
 };
 
 export const forgetVolumes: Run<unknown, JsonOf<typeof forgottenVolumesJson>> = ({ names }, { admin }) =>

@@ -40,6 +40,8 @@ import { serveReplicas } from './storing/replica-transfers.js';
 import { createScheduler } from '../cluster/scheduler/external.js';
 import type { RecordCache } from '../cluster/state/record-cache.js';
 import type { VolumeRecord } from '../cluster/state/records.js';
+import { Adoption } from './adoption/adoption.js';
+import { Describer } from './adoption/describer.js';
 import { Converger } from './converge/converge.js';
 import { LateReleases } from './using/late-releases.js';
 import { loadMountCounts } from './using/mount-counts.js';
@@ -224,7 +226,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     importImage: (caller, request) => importImage(caller, importing, request),
     autogrow: new Autogrow(deps),
     scheduling: createScheduling(ctx, deps),
-    findOrphanedItems: (caller) => findOrphanedItems(caller, { ...deps, roles }),
+    findOrphanedItems: (caller) => findOrphanedItems(caller, { ...connected.deps, roles }),
   };
 }
 
@@ -398,7 +400,8 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const spaces = new SpaceReports(deps);
   const waiting = new WaitingContainers({ ...deps, converger, work });
   const lateReleases = new LateReleases({ ...deps, work, spaces });
-  const connected: ConnectedDeps = { ...deps, converger, work, spaces, lateReleases, waiting };
+  const ofDisks = { adoption: new Adoption(deps, work), describer: new Describer(deps) };
+  const connected: ConnectedDeps = { ...deps, ...ofDisks, converger, work, spaces, lateReleases, waiting };
   const service = new LocalVolumeService(connected);
   return {
     deps: connected,

@@ -112,6 +112,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     readOnlyDevices: new Set(),
     shutDownDevices: new Set(),
     trash: new Map(),
+    descriptions: new Map(),
     contents: new Map(),
     snapshots: new Map(),
     captures: new Map(),

@@ -13,6 +13,7 @@ import { createFakeTransfers, type TransferWorld } from './transfers.js';
 export interface PoolWorld extends TransferWorld, MoveMarkWorld {
   /** By volume ID. */
   readonly trash: Map<string, FakeTrash>;
+  readonly descriptions: Map<string, string>;
   /** IDs of volumes whose backing file somebody replaced while containers used it. */
   readonly replaced: Set<string>;
   /** True: the pool shows no data, for example because its disk is not mounted. */
@@ -81,8 +82,10 @@ export function asSharedPool(pool: Pool): Pool {
   const rejectUnsupported: Pool['rejectUnsupported'] = ({ isThick }) => {
     rejectThick({ pool: pool.name, isThick });
   };
+  const shared = { ...pool };
+  delete shared.descriptions;
   return {
-    ...pool,
+    ...shared,
     hasHost: false,
     isRemote: true,
     snapshots,
@@ -112,6 +115,15 @@ function createFakePool(name: string, world: PoolWorld, effect: Effect, parts: P
     snapshots,
     transfers,
     moveMarks,
+    descriptions: {
+      list: async () =>
+        world.emptyPool ? [] : (await pool.list()).filter(({ volumeId }) => world.descriptions.has(volumeId)),
+      read: ({ volumeId }) => Promise.resolve(world.descriptions.get(volumeId) ?? null),
+      write({ volumeId }, text) {
+        if (world.backing.has(volumeId)) world.descriptions.set(volumeId, text);
+        return Promise.resolve();
+      },
+    },
     rejectUnsupported: () => undefined,
     makeRoom: () => Promise.resolve(),
     sharesBlocks: () => Promise.resolve(world.sharesBlocks),
@@ -163,6 +175,7 @@ function createFakePool(name: string, world: PoolWorld, effect: Effect, parts: P
     delete: ({ volumeId }) =>
       effect(`deleteReplica ${volumeId}`, () => {
         world.backing.delete(volumeId);
+        world.descriptions.delete(volumeId);
         world.incoming.delete(volumeId);
         world.trash.delete(volumeId);
         world.moved.delete(volumeId);
@@ -223,6 +236,7 @@ function createFakeTrash(world: PoolWorld, effect: Effect, home: string): TrashM
         lastMs = Math.max(Date.now(), lastMs + 1);
         world.trash.set(volumeId, { sizeBytes, deletedAtMs: lastMs, label });
         world.backing.delete(volumeId);
+        world.descriptions.delete(volumeId);
       }),
     restore: ({ volumeId }) =>
       effect(`restoreReplica ${volumeId}`, () => {

@@ -135,9 +135,11 @@ export class VolumeTasks {
 
   #repairs(): Task[] {
     const { ceph, poolService, upkeep } = this.#parts.volumes;
+    const { adoption, describer } = this.#parts.volumes.deps;
     const { trash } = this.#parts.core;
     return [
       { name: 'pools', run: (ctx) => poolService.maintain(ctx) },
+      { name: 'adoption', run: (ctx) => describer.check(ctx).then(() => adoption.search(ctx)) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx, 'host') },

@@ -11,6 +11,7 @@ import { text } from '../command-line/values.js';
 import { ABOUT_POINT, ignoreMissing, listOptions, point, pretty, volumeName } from './shared.js';
 import { operationJson, removedJson } from '../json/common.js';
 import {
+  adoptedVolumeJson,
   forgottenVolumesJson,
   restoredVolumeJson,
   updatedVolumeJson,
@@ -114,6 +115,19 @@ const forgetCommand: Command = withoutOptions({
   load: async () => (await import('../volumes.js')).forgetVolumes,
 });
 
+const adoptCommand: Command = withOptions({
+  name: 'volume adopt',
+  summary: 'Make a volume of data that this host has found on its disk',
+  examples: ['volume adopt v3f2a91c0x --as db-old'],
+  details:
+    'A host adopts the volumes on its disks by itself, unless one was removed, or its name is taken.\n' +
+    '"docker openebs status" then shows the ID for this command.',
+  arguments: [{ type: text('ID') }],
+  options: { as: optional(text('NAME'), 'Give the volume this name') },
+  json: adoptedVolumeJson,
+  load: async () => (await import('../volumes.js')).adoptVolume,
+});
+
 export function volumeCommands(extensions: readonly CliExtension[]): readonly Command[] {
   const changeable = extensions.flatMap((extension) => extension.changeableOptions ?? []);
   const volume = volumeWith(extensions.flatMap((extension) => extension.volumeStatus ?? []));
@@ -130,5 +144,5 @@ export function volumeCommands(extensions: readonly CliExtension[]): readonly Co
     json: updatedVolumeJson,
     load: async () => (await import('../volume-options.js')).updateVolume,
   });
-  return [...readingCommands(volume), ...commonCommands, updateCommand, forgetCommand];
+  return [...readingCommands(volume), ...commonCommands, updateCommand, adoptCommand, forgetCommand];
 }

@@ -127,6 +127,8 @@ export const restoredVolumeJson = object<TrashRestoreResult>({
 
 export const updatedVolumeJson = object({ volume: string, options: map(string) });
 
+export const adoptedVolumeJson = object({ volume: string });
+
 export const forgottenVolumesJson = object({ forgotten: strings });
 
 const verdict = object({ host: string, hostname: string, isPossible: boolean, reason: message });

@@ -80,6 +80,8 @@ export const keys = {
   /** Says when and why a volume was purged from the trash before its time. */
   earlyDeletion: (volumeId: string) => `${root}/early-deletions/${volumeId}`,
   earlyDeletions: `${root}/early-deletions/`,
+  /** A user has removed the volume while its data was out of reach. No host adopts that data by itself. */
+  givenUpVolume: (volumeId: string) => `${root}/given-up-volumes/${volumeId}`,
   target: (volumeId: string) => `${root}/targets/${volumeId}`,
   targets: `${root}/targets/`,
   /** Marks the ID of a volume in a shared pool as in use, as the key of its target does for other volumes. */

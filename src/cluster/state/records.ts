@@ -242,6 +242,7 @@ export const records = {
     isRenamed: z.boolean().optional(),
   }),
   sharedVolume: codec('shared volume', { volume: z.string() }),
+  givenUpVolume: codec('given-up volume', { volume: z.string() }),
   attachment: codec('attachment', {
     volume: z.string(),
     volumeId,

@@ -223,7 +223,7 @@ export class SameClusterState implements State {
       'conflict',
       `${this.#options.stateName} ${what}, but this host knows ${String(volumes)} volume(s) of cluster ` +
         `${expected}. If data was lost, restore it. If the settings name the wrong etcd, correct them. Until then, ` +
-        'the plugin creates and removes no volumes. To start again without these volumes, remove ' +
+        'the plugin creates and removes no volumes. To start again with only the volumes on the disks of this host, remove ' +
         '/var/lib/openebs/cache while the plugin is disabled',
     );
   }

@@ -14,6 +14,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Claims, RecountScope } from './claims.js';
+import type { Descriptions } from './descriptions.js';
 import type { MovedReplica, MoveMarks } from './move-marks.js';
 import type { PoolDisk } from './pool-space.js';
 import type { Replica, ReplicaKey } from './replica.js';
@@ -96,6 +97,8 @@ export interface Pool {
   readonly snapshots: Snapshots;
   readonly transfers: Transfers;
   readonly moveMarks: MoveMarks;
+  /** Only if `hasHost`. */
+  readonly descriptions?: Descriptions;
   /**
    * Creates blank data for a new replica, or completes an interrupted attempt.
    * @returns what `format` has returned, or false if this kind of pool cannot call it

@@ -204,6 +204,9 @@ export class VolumeWork {
   }
 }
 
+/** Key of the lock under which one volume at a time gets its host and port. No volume has an empty name. */
+export const PLACEMENT_LOCK = '';
+
 /** Runs one operation at a time per volume. */
 class VolumeLocks {
   readonly #locks = new KeyedMutex();

@@ -10,6 +10,7 @@ import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { Comparison, State } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
+import { AdoptionRecords, markGivenUp } from './adoption-records.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
@@ -52,13 +53,21 @@ const noTeardown = isAbsent(keys.teardown);
 export class VolumeRecords extends KnownVolumes {
   readonly trash: TrashRecords;
   readonly cephPools: CephPoolRecords;
+  readonly adoptions: AdoptionRecords;
   readonly #state: State;
+  readonly #writeListeners: (() => void)[] = [];
 
   constructor(state: State, cache: RecordCache) {
     super(cache);
     this.#state = state;
     this.trash = new TrashRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
     this.cephPools = new CephPoolRecords(state, cache, (ctx, decision) => this.#transact(ctx, decision));
+    this.adoptions = new AdoptionRecords(state, cache, (ctx, decision) => this.#transact(ctx, decision));
+  }
+
+  /** Calls the listener after each write of this host, of which `onChange` does not tell. */
+  onOwnWrite(listener: () => void): void {
+    this.#writeListeners.push(listener);
   }
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
@@ -411,7 +420,9 @@ export class VolumeRecords extends KnownVolumes {
       if (volume?.id !== id) return null;
       const host = isLost ? storingNode(volume) : null;
       const evictions =
-        host === null ? [] : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost })];
+        host === null
+          ? []
+          : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost }), markGivenUp(volume)];
       return {
         if: [this.#unchanged(key)],
         then: [{ delete: key }, deleteIdKey(volume), { delete: keys.attachment(id) }, ...evictions],
@@ -442,6 +453,7 @@ export class VolumeRecords extends KnownVolumes {
       then: [
         ...touched.map((key) => ({ delete: key })),
         ...evicted.map((held) => evictFrom(held.node, held)),
+        markGivenUp({ name, id }),
       ],
     });
   }
@@ -467,6 +479,7 @@ export class VolumeRecords extends KnownVolumes {
     const result = await this.#state.transact(ctx, decision);
     await failPoint('after record write');
     if (result.ok) await this.cache.record(result.revision, decision.then);
+    for (const listener of this.#writeListeners) listener();
     await failPoint('after record cache');
     return result.ok;
   }

@@ -17,6 +17,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { describeDifference, type VolumeSpec } from '../../config/volume-options/options.js';
 import type { VolumeDeps } from '../deps.js';
+import { PLACEMENT_LOCK } from '../converge/volume-work.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
@@ -51,8 +52,6 @@ const CANCEL_MS = 60_000;
 /** How long to wait while another host removes a volume that it could not create. */
 const REMOVAL_MS = 5000;
 const POLL_MS = 25;
-/** Key of the lock under which one volume at a time gets its host and port. No volume has an empty name. */
-export const PLACEMENT_LOCK = '';
 
 /** The records of a volume that is being created. */
 interface PendingCreate {

@@ -84,6 +84,7 @@ export class LocalVolumeService implements VolumeService {
   /** Creates a volume whose options have been read. */
   async createFrom(caller: Ctx, request: NewVolume): Promise<void> {
     const { name } = request;
+    await this.#deps.adoption.rejectIfAwaited(caller, name);
     // The create continues if the caller disconnects, because another caller may wait for this volume
     // (`get`).
     const create = () => {
@@ -147,6 +148,7 @@ export class LocalVolumeService implements VolumeService {
     const mounting = this.#work.locks.runUrgently(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
       this.#rejectIfUnusable(name);
+      await this.#deps.adoption.rejectIfMistaken(ctx, name);
       await this.#deps.pauses.giveWay(name, sinceMs);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
@@ -194,7 +196,7 @@ export class LocalVolumeService implements VolumeService {
   async #waitForVolume(ctx: Ctx, name: string): Promise<VolumeRecord> {
     const { records, node } = this.#deps;
     for (;;) {
-      const volume = records.volume(name) ?? (await records.fetch(ctx, name));
+      const volume = records.volume(name) ?? (await this.#fetch(ctx, name));
       if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
       if (volume.status === 'removing') throw removalPending(this.#deps, volume);
       await this.#waitForCopy(ctx, name);
@@ -204,6 +206,13 @@ export class LocalVolumeService implements VolumeService {
       await waitUntilCreated(ctx, this.#deps, volume);
       if (records.volume(name)?.id === volume.id) return volume;
     }
+  }
+
+  /** A volume that shared state lacks may be about to be adopted. */
+  async #fetch(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
+    const { adoption, records } = this.#deps;
+    if ((await records.fetch(ctx, name)) === null) await adoption.untilSearched(ctx);
+    return records.volume(name);
   }
 
   /**
@@ -254,7 +263,8 @@ export class LocalVolumeService implements VolumeService {
   async #lookUp(caller: Ctx, name: string): Promise<void> {
     const { records } = this.#deps;
     try {
-      await records.fetch(withDeadline(caller, records.complete ? LOOKUP_MS : BOOT_LOOKUP_MS), name);
+      const limited = withDeadline(caller, records.complete ? LOOKUP_MS : BOOT_LOOKUP_MS);
+      if ((await records.fetch(limited, name)) === null) await this.#deps.adoption.untilSearched(caller);
     } catch (reason) {
       if (this.#viewFromCache(name)) return;
       if (!records.complete) return this.#failStart(name, reason);

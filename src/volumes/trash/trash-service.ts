@@ -10,6 +10,7 @@ import { scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
+import { PLACEMENT_LOCK } from '../converge/volume-work.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { mustReplicaGrow, withWantedSize } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
@@ -22,7 +23,7 @@ import {
   withActiveReplica,
   withController,
 } from '../records/volume.js';
-import { PLACEMENT_LOCK, planTargetRecord } from '../requests/creation.js';
+import { planTargetRecord } from '../requests/creation.js';
 import { removalPending, removeVolume, waitForSnapshot } from '../requests/removal.js';
 import { rejectIfTooManyVolumes } from '../storing/storing.js';
 import { recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';

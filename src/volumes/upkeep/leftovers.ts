@@ -43,6 +43,7 @@ export async function removeLeftovers(
       if (!devices.has(id) || isLater(await access.observe(ctx, id), epoch))
         await records.forgetEviction(ctx, node, id);
     }
+    await deps.adoption.untilSearched(ctx);
     const isOrphaned = (id: string) => VOLUME_ID.test(id) && !records.hasRecordOf(id);
     const orphaned = [...new Set([...devices, ...counts.volumes()])].filter(isOrphaned);
     await forEachConcurrently(orphaned, AT_ONCE, async (id) => {

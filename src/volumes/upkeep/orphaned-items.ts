@@ -1,7 +1,7 @@
 /**
- * Finds data and containers of volumes that have no record, e.g. after etcd was restored from an older state
- * backup, and data that belongs to another node, e.g. after this host was reinstalled. They are reported and
- * never removed, because they may hold the only copy of a user's data.
+ * Finds data and containers of volumes that have no record, and data that belongs to another node: all that
+ * this host does not adopt (adoption/verdict.ts). They are reported and never removed, because they may hold
+ * the only copy of a user's data.
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
@@ -18,6 +18,7 @@ import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
+import type { Adoption } from '../adoption/adoption.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode } from '../records/volume.js';
@@ -46,6 +47,7 @@ export interface OrphanedItemDeps {
   readonly pools: Pools;
   readonly targets: Targets;
   readonly engine: Engine;
+  readonly adoption: Pick<Adoption, 'explain'>;
 }
 
 function hintOf(part: AdvicePart): Pick<OrphanedItem, 'hint' | 'remedies'> {
@@ -96,6 +98,11 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
   const used = new Set(await access.list());
   const stored = await pools.collect('all', (pool) => pool.list());
   for (const { pool, volumeId: id, location: what } of stored) {
+    const refused = deps.adoption.explain({ pool, volumeId: id });
+    if (refused !== null) {
+      orphanedItems.push({ what, why: refused.why, ...hintOf(refused.advice) });
+      continue;
+    }
     const misplaced = explainMisplaced(deps, pool, id);
     if (misplaced !== null) orphanedItems.push({ what, ...misplaced });
     if (!records.hasRecordOf(id))
@@ -193,7 +200,7 @@ async function hintForUsed(
 
 /**
  * Explains data that the records assign to another node. A reinstalled host has a new ID. So has a cloned
- * one, which must not get that of the original.
+ * one, which must not take the volumes of the original.
  */
 function ofFormerNode(
   { volume, node }: TargetRecord,
@@ -203,11 +210,11 @@ function ofFormerNode(
   // The former heartbeat of a reinstalled host lasts for up to 5 minutes.
   const remedy = isAlive
     ? 'look again in 5 minutes'
-    : advice`give it the former ID again: sudo ${command`docker openebs set NODE_ID=${node}`}`;
+    : advice`run "${command`docker openebs host rm --force ${node}`}": this host then adopts the volume`;
   return {
     why: `is the data of volume ${volume}, which host ${host} stores according to the records`,
     ...hintOf(
-      advice`if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`,
+      advice`if this is a copy, delete the directory. If it is the disk of the other host, or this host was reinstalled, ${remedy}`,
     ),
   };
 }

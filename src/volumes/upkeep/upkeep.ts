@@ -167,6 +167,8 @@ export class Upkeep {
   /** Applies changes of the records at once, without waiting for the timer. */
   follow(ctx: Ctx, hasEngineStarted: () => boolean = () => true): void {
     this.#deps.trash.follow(ctx);
+    this.#deps.adoption.follow(ctx);
+    this.#deps.describer.follow(ctx);
     const check = (name: string) => this.#reconcileNamed(ctx, name, new Set(), 'all');
     // One at a time, so that many targets that fall asleep together delay no mounts.
     this.#idleTargets = createCheckQueue(ctx, check, 1);

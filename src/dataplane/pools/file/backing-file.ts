@@ -26,6 +26,7 @@ import { eraseSnapshots } from './snapshot-files.js';
 import { deleteFromTrash } from './trash.js';
 import { usedBytes } from './usage.js';
 import { checkBacking, requirePoolOf, verify } from './verification.js';
+import { removeDescription } from './volume-descriptions.js';
 
 export interface BackingOptions {
   readonly paths: PoolPaths;
@@ -186,6 +187,7 @@ export async function deleteBacking(paths: PoolPaths, { pool, volumeId }: Replic
   await removeDurably(paths.view(backingDirectory(paths, { pool, volumeId }))).catch((reason: unknown) => {
     throw poolError(reason, pool);
   });
+  await removeDescription(paths, { pool, volumeId });
   await deleteFromTrash(paths, { pool, volumeId });
   await deleteMoved(paths, { pool, volumeId });
 }

@@ -29,6 +29,7 @@ import { diskOf, readPoolNames } from './pool-directory.js';
 import { awaitRelease, findInTrash, listTrash, moveToTrash, purge, restoreFromTrash } from './trash.js';
 import { readHead, readUsage, usedBytes } from './usage.js';
 import { verify } from './verification.js';
+import { createDescriptions } from './volume-descriptions.js';
 import { StagingArea } from './staging.js';
 
 export interface FilePoolOptions {
@@ -85,6 +86,7 @@ function createFilePool(name: string, options: FilePoolOptions, parts: SharedPar
     snapshots,
     transfers,
     moveMarks,
+    descriptions: createDescriptions(paths, name),
 
     // One replica.
     async create(ctx, replica, format) {

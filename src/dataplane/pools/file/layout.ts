@@ -42,6 +42,16 @@ export function generationFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaK
   return path.join(backingDirectory(paths, replica), 'generation');
 }
 
+/** The file with the description of a replica's volume. */
+export function descriptionFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaKey): string {
+  return inPool(paths, replica, `volume-${replica.volumeId}.json`);
+}
+
+/** Returns the ID of the volume that the file of a pool with this name describes, or null. */
+export function volumeOfDescription(name: string): string | null {
+  return /^volume-(v[a-z0-9]{9})\.json$/.exec(name)?.[1] ?? null;
+}
+
 /** The file with the ID of a pool. */
 export function poolMarker(paths: Pick<HostPaths, 'pool'>, pool: string): string {
   return path.join(paths.pool(pool), '.openebs-pool');

@@ -20,6 +20,7 @@ import { type PoolPaths, probePool } from './pool-probe.js';
 import { onPool, poolError, readFromPool } from './pool-directory.js';
 import { eraseSnapshots } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
+import { removeDescription } from './volume-descriptions.js';
 
 const CUTOVER_FILE = 'cutover.json';
 const MAX_CUTOVER_BYTES = 1024;
@@ -44,6 +45,7 @@ export function createMoveMarks(
           ? syncPath(paths.view(paths.pool(replica.pool)))
           : renameDurably(paths, backingDirectory(paths, replica), marked),
       );
+      await removeDescription(paths, replica);
       await claims.forget(replica);
     },
     find: (replica) => findMoved(paths, replica),

@@ -20,6 +20,7 @@ import { type PoolPaths, probePool, writeToPool } from './pool-probe.js';
 import { BTRFS_MAGIC, diskOf, onPool, poolError, readFromPool } from './pool-directory.js';
 import { addSnapshotBytes, eraseSnapshots, readSnapshots } from './snapshot-files.js';
 import { allocatedBytesOf } from './usage.js';
+import { removeDescription } from './volume-descriptions.js';
 
 const LABEL_FILE = 'volume.json';
 const MAX_LABEL_BYTES = 65_536;
@@ -32,13 +33,14 @@ export async function moveToTrash(paths: PoolPaths, replica: ReplicaKey, label: 
   await inPool(replica.pool, async () => {
     await probePool(paths, replica.pool, 'sync');
     await createPlaceholderIfDataLost(paths, replica);
-    if ((await unlessMissing(readdir(directory))) === null) return;
+    if ((await unlessMissing(readdir(directory))) === null) return removeDescription(paths, replica);
     // The target could write to this directory, so a file that is already there proves nothing.
     await rm(path.join(directory, LABEL_FILE), { recursive: true, force: true });
     // A full pool has no room for the label, and the data matters more.
     await writeFileAtomic(path.join(directory, LABEL_FILE), label).catch(() => undefined);
     const deletedAtMs = await nextDeletionTime(paths, replica.pool);
     await renameDurably(directory, paths.view(trashDirectory(paths, replica, deletedAtMs)));
+    await removeDescription(paths, replica);
   });
 }
 

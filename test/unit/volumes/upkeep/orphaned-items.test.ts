@@ -46,6 +46,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
   findOrphanedItems(ctx, {
     access: stub({ list: () => Promise.resolve([...here]) }),
     pools: startPools(),
+    adoption: { explain: () => null },
     targets: stub({
       observe: (_ctx, { volumeId: id }) =>
         Promise.resolve(
