@@ -237,13 +237,13 @@ function buildHostVolumes(
   });
 }
 
-/** Treats a restore like a create: a join or leave of this host waits until the restore has finished. */
+/** A join or leave of this host waits for a restore and a removal, as for those of Docker. */
 function createTrashRequests(ctx: Ctx, trash: TrashService, service: StartingService): TrashRequests {
   return {
     list: () => trash.list(),
     earlyDeletions: () => trash.earlyDeletions(),
     restore: (name, newName) => service.unlessPaused(name, () => trash.restore(ctx, name, newName)),
-    remove: (name, now) => trash.remove(ctx, name, { now }),
+    remove: (name, now) => service.unlessPaused(name, () => trash.remove(ctx, name, { now })),
   };
 }
 

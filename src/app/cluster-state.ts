@@ -56,7 +56,7 @@ export async function openClusterState(
 ): Promise<ClusterState> {
   const { config, identity, paths, shared } = host;
   const { node } = identity;
-  const { state, cache } = await openRecords(ctx, { paths, shared }, extensions);
+  const { state, cache } = await openRecords(ctx, { node, paths, shared }, extensions);
   const boot = await readBoot(paths);
   const self = { id: node, boot, addresses: readAddresses() };
   // Without an advertised address, the plugin's etcd listens only on loopback. `cluster init` and `join`

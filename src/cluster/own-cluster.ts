@@ -221,7 +221,7 @@ export class OwnCluster {
     const { advertise } = this.#membership.current;
     if (advertise === null) return null;
     const { graceMs, log, paths, port } = this.#parts;
-    const { hostname, knownUrls, node, sharesEngine, unavailableMs } = deps;
+    const { hostname, knownUrls, node, onReplaced, sharesEngine, unavailableMs } = deps;
     return new Formation(ctx, {
       node,
       hostname,
@@ -232,6 +232,7 @@ export class OwnCluster {
       sharesEngine,
       unavailableMs,
       knownUrls,
+      onReplaced,
       state: this.state,
       etcd: this.#etcd,
       members: this.members,
@@ -245,7 +246,7 @@ export class OwnCluster {
 
 type FormationDeps = Pick<
   FormationParts,
-  'node' | 'sharesEngine' | 'unavailableMs' | 'hostname' | 'knownUrls'
+  'node' | 'sharesEngine' | 'unavailableMs' | 'hostname' | 'knownUrls' | 'onReplaced'
 >;
 
 /**

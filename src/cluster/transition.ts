@@ -16,6 +16,7 @@ import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import { failPoint } from '../lib/fail-points.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
+import { carriedFile, carriedShape, keepCarried } from './carrying/arrival.js';
 import { installAuthority } from './certificates/authority.js';
 import { joinAnswer } from './join/protocol.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';
@@ -24,9 +25,11 @@ import { writeMembership } from './members/membership.js';
 
 const shape = z.discriminatedUnion('kind', [
   /** This host joins another cluster. */
-  joinAnswer.extend({ kind: z.literal('join'), advertise: z.string().min(1) }),
+  joinAnswer
+    .omit({ notes: true })
+    .extend({ kind: z.literal('join'), advertise: z.string().min(1), carried: carriedShape.optional() }),
   /** This host leaves its cluster and starts a new one of its own. */
-  z.object({ kind: z.literal('leave'), cluster: z.string().min(1) }),
+  z.object({ kind: z.literal('leave'), cluster: z.string().min(1), carried: carriedShape.optional() }),
   /** This host replaces the etcd of its cluster with a new one, which has a single member. */
   z.object({
     kind: z.literal('recover'),
@@ -117,7 +120,7 @@ async function switchCluster(
   const certificates = paths.view(paths.certificates);
   await rm(certificates, { recursive: true, force: true });
   if (transition.kind === 'join') await installAuthority(certificates, transition);
-  await rm(paths.view(paths.recordCache), { force: true });
+  await keepCarried(paths, transition.carried ?? []);
   await keepCluster(transition.cluster);
   if (transition.kind === 'join') {
     const { advertise, endpoints, incarnation } = transition;
@@ -160,6 +163,7 @@ export function ownFiles(paths: HostPaths): string[] {
     paths.membership,
     paths.finishedTeardown,
     paths.identity,
+    carriedFile(paths),
     paths.stateBackups,
     paths.localState,
     paths.keptIn,

@@ -38,9 +38,10 @@ export function clusterRoutes(requests: ClusterRequests | null) {
       handle: (input) => cluster().join(input),
     }),
     post('/v1/cluster/leave', {
-      input: z.strictObject({ force, isPreview }),
+      input: z.strictObject({ force, keepsVolumes: z.boolean().optional(), isPreview }),
       handle: (input) => cluster().leave(input),
     }),
+    get('/v1/cluster/recover', { handle: () => cluster().recoverySource() }),
     post('/v1/cluster/recover', {
       input: z.strictObject({ backup: z.string().optional(), confirm, isPreview }),
       handle: (input) => cluster().recover(input),

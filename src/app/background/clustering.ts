@@ -6,6 +6,7 @@ import { announce, ownGroup } from '../../cluster/discovery/multicast.js';
 import { createDiscovery, parseDiscovery } from '../../cluster/discovery/spec.js';
 import { serveEngine } from '../../cluster/engines/own-engine.js';
 import { acceptJoins } from '../../cluster/join/accept.js';
+import { ETCD_CONTAINER } from '../../cluster/members/etcd-container.js';
 import { linkPortOf } from '../../cluster/members/membership.js';
 import { knownPeers } from '../../cluster/members/peers.js';
 import { checkNeighbours, type NeighbourReport } from '../../cluster/neighbours.js';
@@ -69,6 +70,7 @@ function serveRoutes(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): void {
   acceptJoins(ctx, link, {
     state: own.state,
     tokens: own.tokens,
+    extensions: parts.cluster.extensions,
     certificates: () => own.certificates(),
     membership: () => own.membership(),
   });
@@ -86,6 +88,9 @@ function startOwnEtcdTasks(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): O
     unavailableMs: (node) => liveness.unavailableMs(node),
     hostname,
     knownUrls: () => knownPeers(cache).map(({ clientUrl }) => clientUrl),
+    onReplaced: () => {
+      reportReturn(ctx, parts);
+    },
   });
   if (formation !== null) serveRoutes({ ...ctx, signal: formation.stopped }, parts, own);
   const teardown = new HostTeardown({
@@ -121,6 +126,18 @@ function startOwnEtcdTasks(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): O
       await Promise.all([...loops, engines, formation?.stop()]);
     },
   };
+}
+
+/** Tells the users of a host that was lost why its records have changed. */
+function reportReturn(ctx: Ctx, { core, host }: BackgroundParts): void {
+  const what =
+    'has followed a recovery that replaced its etcd. It uses the records of the recovered cluster now, and keeps its volumes. ' +
+    'Check whether its projects also run on another host';
+  host.repairs.note(ETCD_CONTAINER, '', `this host ${what}`);
+  const text = `Host ${core.records.nodeName(core.node)} ${what}.`;
+  core.notifications.send(ctx, { outcome: 'warning', text }).catch((err: unknown) => {
+    ctx.log.warn({ err }, 'cannot send a notification about the return of this host');
+  });
 }
 
 const HOSTNAME_MS = 60_000;
@@ -171,7 +188,7 @@ function requestsOf(
       return entry && records.cluster.decode(entry.key, entry.value).id;
     },
     pause: (caller, why) => service.gate.pause(caller, why),
-    volumes: () => cache.list(keys.volumes).map(({ key }) => key.slice(keys.volumes.length)),
+    cache,
     discover: (caller, specification, { addresses, authority }) =>
       createDiscovery(parseDiscovery(specification), {
         addresses,

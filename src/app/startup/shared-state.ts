@@ -1,6 +1,8 @@
 /** Connects to shared state: the user's etcd, the plugin's own etcd, or a file on this host. */
 import { isDeepStrictEqual } from 'node:util';
 import type { StateLocation } from '../../admin/messages.js';
+import { withCarriedRecords } from '../../cluster/carrying/arrival.js';
+import { carriedKindsOf } from '../../cluster/carrying/selection.js';
 import { ETCD_CONTAINER } from '../../cluster/members/etcd-container.js';
 import { openOwnCluster, type OwnCluster, type OwnClusterParts } from '../../cluster/own-cluster.js';
 import type { Config } from '../../config/config.js';
@@ -160,11 +162,12 @@ export function withAdvertisedAddress(config: Config, cluster: OwnCluster | null
  */
 export async function openRecords(
   ctx: Ctx,
-  { paths, shared }: { readonly paths: HostPaths; readonly shared: SharedState },
+  { node, paths, shared }: { readonly node: string; readonly paths: HostPaths; readonly shared: SharedState },
   extensions: readonly ClusterExtension[],
 ): Promise<{ state: State; cache: RecordCache }> {
   let cache: RecordCache | null = null;
-  const state = new SameClusterState(shared.state, {
+  const kinds = carriedKindsOf(extensions, node);
+  const state = new SameClusterState(await withCarriedRecords(ctx, shared.state, { kinds, node, paths }), {
     cache: () => cache,
     log: ctx.log,
     stateName: shared.location.none ? `the file in ${paths.localState}` : 'the connected etcd',

@@ -21,6 +21,7 @@ interface JoinOptions extends TimeoutOption {
 
 export interface LeaveOptions extends TimeoutOption, PlanOptions {
   readonly force: boolean;
+  readonly keepVolumes: boolean;
 }
 
 const LEAVING = 'this host leaves the cluster, and continues on its own';
@@ -34,7 +35,11 @@ export const joinCluster: Run<JoinOptions, JsonOf<typeof membershipJson>> = asyn
   };
   await untilStarted(context);
   const cluster = await changeCluster(call, context, {
-    request: (timeoutMs) => context.admin.post('/v1/cluster/join', body, timeoutMs),
+    async request(timeoutMs) {
+      const answer = await context.admin.post('/v1/cluster/join', body, timeoutMs);
+      printLines(context, answer.notes ?? []);
+      return answer;
+    },
     missing: ({ id, formation }, { cluster: wanted }) =>
       id === wanted && formation !== undefined ? null : 'joining the cluster',
   });
@@ -64,15 +69,16 @@ export const leaveCluster: Run<LeaveOptions, JsonOf<typeof changedMembershipJson
   context,
 ) => {
   const before = await context.admin.get('/v1/cluster');
-  const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
-  const losses = call.options.force ? await describeLosses(context, before) : [];
+  const { force, keepVolumes } = call.options;
+  const body: InputOf<'POST', '/v1/cluster/leave'> = { force, keepsVolumes: keepVolumes || undefined };
+  const losses = force || keepVolumes ? await describeLosses(context, before) : [];
   if (call.options.dryRun) {
     await context.admin.post('/v1/cluster/leave', { ...body, isPreview: true });
     return previewLeaving(context, losses);
   }
-  printLines(context, losses);
-  if (call.options.force) await reviewPlan(context, call.options, 'Leave?', () => [LEAVING]);
-  else await askToLeave(context, call.options);
+  if (force && losses.length === 0) await reviewPlan(context, call.options, 'Leave?', () => [LEAVING]);
+  else if (force) await confirmLeaving(context, call.options, losses);
+  else await askToLeave(context, call.options, losses);
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/leave', body, timeoutMs),
     missing: ({ id, formation }) => {
@@ -95,7 +101,14 @@ export async function askToLeave(
   plan: readonly string[] = [],
 ): Promise<void> {
   const lines = [...plan, ...(options.yes ? [] : await warnOfSingleVoter(context))];
-  if (lines.length === 0) return;
+  if (lines.length > 0) await confirmLeaving(context, options, lines);
+}
+
+async function confirmLeaving(
+  context: CommandContext,
+  options: LeaveOptions,
+  lines: readonly string[],
+): Promise<void> {
   printLines(context, lines);
   await requireConsent(context, options, { question: 'Leave?', outcome: 'this host has not left' });
 }
@@ -120,5 +133,11 @@ async function warnOfSingleVoter({ admin }: CommandContext): Promise<string[]> {
 async function describeLosses(context: CommandContext, { node }: ClusterMessage): Promise<string[]> {
   const { volumes } = await context.admin.get('/v1/volumes');
   const here = volumes.filter(({ status }) => status.node === node).map(({ name }) => name);
-  return here.length > 0 ? [`the cluster loses ${count(here.length, 'volume')}: ${few(here)}`] : [];
+  const others = volumes.map(({ name }) => name).filter((name) => !here.includes(name));
+  const line = (names: readonly string[], text: (counted: string) => string) =>
+    names.length === 0 ? [] : [`${text(count(names.length, 'volume'))}: ${few(names)}`];
+  return [
+    ...line(here, (counted) => `this host keeps ${counted}, which the cluster loses`),
+    ...line(others, (counted) => `this host forgets ${counted} whose data is elsewhere`),
+  ];
 }

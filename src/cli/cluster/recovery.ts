@@ -1,6 +1,7 @@
 /** Starts a new etcd with one member, on this host. The other hosts then switch to it. */
 import path from 'node:path';
 import type { InputOf } from '../../admin/contract.js';
+import { span } from '../../lib/duration.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, type Output, type Run } from '../command.js';
 import { outputOfPlan } from '../consent.js';
@@ -17,10 +18,17 @@ export const recoverCluster: Run<RecoverOptions, JsonOf<typeof changedMembership
   context,
 ) => {
   const { id } = await context.admin.get('/v1/cluster');
+  const { currentAt } = await context.admin.get('/v1/cluster/recover');
+  const source =
+    currentAt === null
+      ? 'the records that this host has'
+      : `this host's copy of the records, which is ${span((Date.now() - Date.parse(currentAt)) / 1000)} old`;
   const what =
-    'This starts a new etcd with the records that this host has. Those that only other hosts have ' +
-    'are lost. Continue only if most voting members are permanently lost.';
-  return recover(call, context, what, { confirm: await confirmClusterId(call, context, what, id) });
+    `This starts a new etcd with ${source}. Later changes are lost, but each host adopts the newer volumes on its disks. ` +
+    'Continue only if most voting members are permanently lost.';
+  const confirm = await confirmClusterId(call, context, what, id);
+  if (call.options.yes && !call.options.dryRun && currentAt !== null) context.printError(`using ${source}\n`);
+  return recover(call, context, what, { confirm });
 };
 
 /** Runs `cluster state-backup restore`, which uses a state backup. */
@@ -37,8 +45,8 @@ export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof changedMember
     (isForeign
       ? `The backup is from another cluster: this host loses all records of its present one, ${present}. `
       : '') +
-    `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
-    'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
+    `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. Each host ` +
+    'adopts the newer volumes on its disks. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
     'both would use the same images.';
   // A wrong file must not cost a script its cluster.
   const asked = isForeign ? { ...call, options: { ...call.options, yes: false } } : call;

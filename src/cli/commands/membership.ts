@@ -50,6 +50,7 @@ export const membershipCommands: readonly Command[] = [
     summary: 'Join a cluster with a token from one of its hosts',
     examples: ['cluster join -   # then paste the token'],
     details:
+      'The host brings its volumes, projects and repositories along, and its containers keep running.\n' +
       'Other users of the host can see the arguments of a running command. To hide the token from them,\n' +
       'use - as TOKEN: the command then reads the token from standard input.\n' +
       'By default the plugin joins through one of the hosts whose addresses are in the token.',
@@ -108,9 +109,11 @@ export const membershipCommands: readonly Command[] = [
     examples: ['cluster leave'],
     details:
       'The command fails, and lists the volumes, if volumes remain stored or attached on this host. It also fails if the\n' +
-      'cluster does not answer. With --force the cluster loses the volumes that this host stores.',
+      'cluster does not answer. With --keep-volumes or --force, this host takes the volumes that it stores along, and the\n' +
+      'cluster loses them. It always keeps the repositories and notifications.',
     options: {
-      force: flag('Leave even if the cluster loses volumes or does not answer', 'f'),
+      keepVolumes: flag('Take the volumes that this host stores along'),
+      force: flag('Leave even if other hosts use its volumes, or the cluster does not answer', 'f'),
       ...planOptions,
       timeout: timeout('2m'),
     },

@@ -5,6 +5,9 @@ import { isIP } from 'node:net';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
+import { readCluster, reviewJoin } from '../carrying/conflicts.js';
+import { carriedKindsOf } from '../carrying/selection.js';
+import type { ClusterExtension } from '../extension.js';
 import type { LinkRoutes } from '../link/link.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
@@ -24,12 +27,14 @@ import type { Tokens } from './tokens.js';
 export interface JoinDeps {
   readonly state: State;
   readonly tokens: Tokens;
+  readonly extensions?: readonly ClusterExtension[];
   /** Returns the current certificates, which change while the plugin runs. */
   readonly certificates: () => Certificates;
   readonly membership: () => Pick<Membership, 'endpoints'>;
 }
 
 const ANSWER_MS = 15_000;
+const MAX_CONFLICTS = 10;
 
 /** Accepts new hosts until the signal aborts. */
 export function acceptJoins(ctx: Ctx, link: LinkRoutes, deps: JoinDeps): void {
@@ -53,10 +58,32 @@ async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnsw
   // tokens.
   await deps.tokens.check(ctx, id, secret);
   await rejectDuplicates(ctx, deps, parsed.data);
+  const notes = await rejectConflicts(ctx, deps, parsed.data);
   await deps.tokens.use(ctx, id, attempt);
   await recordPendingJoin(ctx, deps.state, parsed.data);
   ctx.log.info({ node, hostname }, 'a host joins the cluster');
-  return describeCluster(ctx, deps);
+  return { ...(await describeCluster(ctx, deps)), ...(notes && { notes }) };
+}
+
+/** Returns the notes for the joining host, or null if it brings nothing. */
+async function rejectConflicts(
+  ctx: Ctx,
+  { extensions = [], state }: JoinDeps,
+  { brought, node }: JoinRequestBody,
+): Promise<readonly string[] | null> {
+  if (brought === undefined) return null;
+  const kinds = carriedKindsOf(extensions, node);
+  const { conflicts, notes } = reviewJoin(brought, node, kinds, await readCluster(ctx, state, kinds));
+  if (conflicts.length === 0) return notes;
+  const more = conflicts.length - MAX_CONFLICTS;
+  const listed = [
+    ...conflicts.slice(0, MAX_CONFLICTS),
+    ...(more > 0 ? [`there are ${String(more)} more conflicts`] : []),
+  ];
+  throw new AppError(
+    'conflict',
+    `this host has not joined, and nothing was changed, because ${listed.join('. Also, ')}`,
+  );
 }
 
 async function describeCluster(ctx: Ctx, deps: JoinDeps): Promise<JoinAnswer> {

@@ -42,6 +42,8 @@ const SOON_MS = 100;
 /** How often to check whether a recovery has created a newer etcd: first soon after the plugin starts. */
 const SEARCH_MS = 5 * 60_000;
 const FIRST_SEARCH = 3;
+/** The only member has a majority even if the others have gone on without it, so it asks sooner. */
+const ALONE_SEARCH_MS = 20_000;
 /** A learner that has not caught up after this time is removed, and another host gets a member. */
 const STALL_MS = 5 * 60_000;
 
@@ -201,13 +203,18 @@ export class Formation {
     );
     const seen = (this.#seen = await observation.observe(ctx, list));
     this.#rounds += 1;
-    const isSearchDue = this.#rounds >= FIRST_SEARCH && performance.now() - this.#searchedAt >= SEARCH_MS;
-    if (seen.hasForeignMember || isSearchDue) await this.#followRecovery(ctx);
+    if (seen.hasForeignMember || this.#isSearchDue(list)) await this.#followRecovery(ctx);
     // A full etcd cannot store what the manager is about to do.
     if (hasNoSpace(seen)) return false;
     const hasChanged = await manage(ctx, this.#manager, seen);
     if (failure) throw failure;
     return hasChanged;
+  }
+
+  #isSearchDue({ members }: MemberList): boolean {
+    const sinceMs = performance.now() - this.#searchedAt;
+    if (members.length === 1 && this.local.memberId !== null) return sinceMs >= ALONE_SEARCH_MS;
+    return this.#rounds >= FIRST_SEARCH && sinceMs >= SEARCH_MS;
   }
 
   /**

@@ -42,6 +42,8 @@ export interface LocalMemberDeps {
   readonly isLeaving: () => boolean;
   /** True if other hosts can use the Docker engine of this one. */
   readonly sharesEngine: boolean;
+  /** Called when this host has given up its member, because another host has recovered the cluster. */
+  readonly onReplaced?: (() => void) | undefined;
 }
 
 /** Starts, moves or retires the etcd member of this host, as the member list says. */
@@ -86,7 +88,9 @@ export class LocalMember {
    */
   async retireIfReplaced(ctx: Ctx, { clusterId }: MemberList): Promise<void> {
     const mine = await readMemberIdentity(this.#deps.paths);
-    if (mine && mine.clusterId !== clusterId) await this.#retire(ctx, mine);
+    if (!mine || mine.clusterId === clusterId) return;
+    await this.#retire(ctx, mine);
+    this.#deps.onReplaced?.();
   }
 
   /**

@@ -1,6 +1,7 @@
 /** What all requests about the cluster need, and what those that change the cluster of this host answer. */
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
+import type { RecordCache } from '../state/record-cache.js';
 import type { State } from '../state/state.js';
 import type { Address } from '../link/link.js';
 import type { JoinToken } from '../join/token-text.js';
@@ -19,9 +20,9 @@ export interface RequestDeps {
   readonly extensions: readonly ClusterExtension[];
   /** ID of the cluster that this host belongs to; null if this host has never read the cluster's record. */
   readonly clusterId: () => string | null;
-  readonly volumes: () => readonly string[];
+  readonly cache: Pick<RecordCache, 'close' | 'list'>;
   /**
-   * Rejects new creates and mounts until the returned function is called. Resolves when the running ones have
+   * Rejects new creates, removals and mounts until the returned function is called. Resolves when the running ones have
    * ended.
    */
   readonly pause: (ctx: Ctx, why: string) => Promise<() => void>;
@@ -43,6 +44,8 @@ export interface ClusterChange {
   readonly advertise: string | null;
   /** ID of a recovery. `/v1/cluster` shows it when the recovery is complete. */
   readonly change?: string;
+  /** What a join changes for this host. */
+  readonly notes?: readonly string[];
 }
 
 /** How long a request waits to find out whether etcd answers. */

@@ -4,10 +4,18 @@
  */
 import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { keys } from '../state/keys.js';
 import { type PeerRecord, records } from '../state/records.js';
+import { rejectBlockedDeparture, removeDeparted } from '../carrying/departure.js';
+import {
+  carriedKindsOf,
+  isCarriedBy,
+  namesOf,
+  selectCarried,
+  type StoredRecord,
+} from '../carrying/selection.js';
 import { fingerprintOf } from '../certificates/authority.js';
 import { askToJoin } from '../join/client.js';
 import { parseToken } from '../join/token-text.js';
@@ -29,6 +37,8 @@ export interface JoinOptions {
 
 export interface LeaveOptions {
   readonly force: boolean;
+  /** This host takes the volumes that it stores along. `force` does that too, and checks nothing. */
+  readonly keepsVolumes?: boolean | undefined;
   /** Only checks. */
   readonly isPreview?: boolean | undefined;
 }
@@ -49,12 +59,19 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
   // share one.
   if (advertise !== null && fingerprintOf(authority) === token.authority)
     return { cluster: deps.clusterId(), advertise };
-  rejectIfUnableToJoin(deps, deps.volumes());
+  rejectIfUnableToJoin(deps);
   const candidates = await deps.discover(ctx, options.discovery ?? 'token', token);
   const paused = deps.pause(withDeadline(ctx, PAUSE_MS), 'this host joins another cluster');
   return whilePaused(paused, async () => {
-    rejectIfUnableToJoin(deps, await readVolumes(ctx, deps));
-    const joined = await askToJoin(ctx, candidates, {
+    rejectIfUnableToJoin(deps);
+    const carried = carriedBy(deps);
+    const brought =
+      carried.length > 0 ? namesOf(carried, carriedKindsOf(deps.extensions, deps.node)) : undefined;
+    // A host whose etcd is broken runs no operation, and must be able to join.
+    await rejectDuringOperations(withDeadline(ctx, ETCD_MS), deps).catch((reason: unknown) => {
+      if (hasCode(reason, 'in_use')) throw reason;
+    });
+    const { notes, ...joined } = await askToJoin(ctx, candidates, {
       token,
       node: deps.node,
       hostname: await deps.hostname(ctx).catch(() => ''),
@@ -62,10 +79,16 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
       isNetworkTrusted: options.isNetworkTrusted === true,
       port: own.port,
       attempt: hash('sha256', `${token.id} ${caKey.toString()}`),
+      brought,
     });
-    await decideTransition(paths, { kind: 'join', ...joined });
+    if (brought && !notes)
+      throw new AppError(
+        'conflict',
+        'this host has not joined, because the cluster runs a version of the plugin that cannot take its volumes and settings: upgrade the hosts of the cluster, and repeat the command',
+      );
+    await decideTransition(paths, { kind: 'join', ...joined, carried: carriedBy(deps) });
     restart(`this host joins cluster ${joined.cluster}`);
-    return { cluster: joined.cluster, advertise: joined.advertise };
+    return { cluster: joined.cluster, advertise: joined.advertise, ...(notes && { notes }) };
   });
 }
 
@@ -83,29 +106,30 @@ async function whilePaused<T>(paused: Promise<() => void>, operation: () => Prom
   }
 }
 
-/**
- * Reads from etcd, because the cache may be behind. Without etcd the cache is enough: nobody can create a
- * volume then.
- */
-async function readVolumes(ctx: Ctx, { state, volumes }: RequestDeps): Promise<readonly string[]> {
-  const found = await state.range(withDeadline(ctx, ETCD_MS), keys.volumes).catch(() => null);
-  return found ? found.entries.map(({ key }) => key.slice(keys.volumes.length)) : volumes();
+/** Reads the cache, which has all that this host has written, also if etcd does not answer. */
+function carriedBy({ cache, extensions, node }: RequestDeps): StoredRecord[] {
+  return selectCarried((prefix) => cache.list(prefix), node, carriedKindsOf(extensions, node));
 }
 
-function rejectIfUnableToJoin({ own }: RequestDeps, names: readonly string[]): void {
-  if (names.length > 0)
-    throw new AppError(
-      'conflict',
-      `this host has ${String(names.length)} volume(s) (${listNames(names, 5)}), and would lose them by joining: remove them, or run ` +
-        '"docker openebs cluster init" here and let the other hosts join this one. To take them along, remove them with ' +
-        '"docker volume rm", join, wait until "docker openebs volume ls --deleted" shows them, and restore them from the trash. ' +
-        'Back them up first: the trash does not keep data if it is turned off, or if its disk fills',
-    );
+/** Checks that each volume of this host can go along. */
+function rejectIfUnableToJoin({ cache, node, own }: RequestDeps): void {
   if (own.membership().advertise !== null)
     throw new AppError(
       'conflict',
       'this host already belongs to a cluster that others can join: run "docker openebs cluster leave" first',
     );
+  const left = cache.list(keys.volumes).filter((entry) => {
+    const volume = records.volume.decodeOrNull(entry);
+    return volume === null || !isCarriedBy(volume, node) || volume.reservation !== undefined;
+  });
+  if (left.length === 0) return;
+  const names = left.map(({ key }) => key.slice(keys.volumes.length));
+  throw new AppError(
+    'conflict',
+    `this host cannot take ${String(names.length)} volume(s) along (${listNames(names, 5)}): they are being changed, or their data is not in a pool of this host. ` +
+      'Wait for the end of their operations, and move those in Ceph with "docker openebs volume move NAME --pool default". Or run ' +
+      '"docker openebs cluster init" here, and let the other hosts join this one',
+  );
 }
 
 /** Takes this host out of its cluster, and restarts the plugin on its own. */
@@ -114,7 +138,7 @@ export async function leave(ctx: Ctx, deps: RequestDeps, options: LeaveOptions):
     throw new AppError('conflict', 'this host is not in a cluster with others: there is nothing to leave');
   if (options.isPreview === true) {
     if (!options.force) {
-      await rejectIfNeeded(ctx, deps);
+      await rejectIfNeeded(ctx, deps, options);
       await readPeersUnlessLast(ctx, deps);
     }
     return { cluster: deps.clusterId(), advertise: deps.own.membership().advertise };
@@ -152,20 +176,24 @@ async function rejectIfServiceNeedsHost(ctx: Ctx, { extensions, node, state }: R
   }
 }
 
-async function rejectIfNeeded(ctx: Ctx, deps: RequestDeps): Promise<void> {
-  await rejectIfNodeInUse(ctx, deps.state, { node: deps.node, isLost: false });
+async function rejectIfNeeded(ctx: Ctx, deps: RequestDeps, { keepsVolumes }: LeaveOptions): Promise<void> {
+  if (keepsVolumes === true) await rejectBlockedDeparture(ctx, deps.state, deps.node);
+  else await rejectIfNodeInUse(ctx, deps.state, { node: deps.node, isLost: false });
   await rejectDuringOperations(ctx, deps);
   await rejectIfServiceNeedsHost(ctx, deps);
 }
 
-async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: LeaveOptions): Promise<ClusterChange> {
+async function leaveNow(ctx: Ctx, deps: RequestDeps, options: LeaveOptions): Promise<ClusterChange> {
+  const { force } = options;
   const { extensions, formation, node, own, paths, restart, state } = deps;
   const tasks = extensions.flatMap(({ beforeLeave }) => beforeLeave ?? []);
   let hasLeftEtcd = false;
   try {
-    if (!force) await rejectIfNeeded(ctx, deps);
+    if (!force) await rejectIfNeeded(ctx, deps, options);
     await removeMember(ctx, deps);
     hasLeftEtcd = true;
+    // Other hosts have gone on meanwhile.
+    if (!force) await rejectIfNeeded(ctx, deps, options);
     await formation?.stop();
     for (const task of tasks) await task.run(ctx, state, node);
     await forgetNode(ctx, state, node, extensions);
@@ -182,9 +210,34 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: LeaveOptions): P
         ctx.log.warn({ err }, task.ifFailed);
       });
   }
-  await decideTransition(paths, { kind: 'leave', cluster: randomUUID() });
+  const carried = force ? carriedBy(deps) : carriedBy(deps).map(withoutSharedCheck);
+  await decideTransition(paths, { kind: 'leave', cluster: randomUUID(), carried });
+  if (!force) await freeNames(ctx, deps, carried);
   restart('this host leaves its cluster');
   return { cluster: null, advertise: null };
+}
+
+/** The pings of this host would hide the death of the cluster. Without its URL, `status` asks for a new one. */
+function withoutSharedCheck(stored: StoredRecord): StoredRecord {
+  if (stored.key !== keys.notification('healthchecks')) return stored;
+  const value = records.notification.encode({ schema: 1, kind: 'healthchecks', isForFailuresOnly: false });
+  return { ...stored, value };
+}
+
+/** Never rejects, because the host has left. */
+async function freeNames(ctx: Ctx, deps: RequestDeps, carried: readonly StoredRecord[]): Promise<void> {
+  const ids = namesOf(carried, []).volumes.map(({ id }) => id);
+  if (ids.length === 0) return;
+  try {
+    // Docker would forget volumes that vanish from the cache of this process.
+    await deps.cache.close();
+    await removeDeparted(ctx, deps.state, deps.node, ids);
+  } catch (err) {
+    ctx.log.warn(
+      { err },
+      'the cluster still lists volumes that this host has taken along: "docker volume rm" there frees their names',
+    );
+  }
 }
 
 async function readPeersUnlessLast(ctx: Ctx, { state }: RequestDeps): Promise<PeerRecord[]> {

@@ -155,7 +155,8 @@ function unknownNode(node: string): AppError {
   return new AppError('not_found', `host ${node} does not exist: "docker openebs host ls" lists all hosts`);
 }
 
-const MOVE = 'Move them away, with its projects: "docker openebs cluster leave --to HOST"';
+const MOVE =
+  'Move them away, with its projects: "docker openebs cluster leave --to HOST". Or add --keep-volumes to take them along';
 const RESCUE =
   'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it. Otherwise "docker openebs backup ls" shows what you can restore afterwards';
 

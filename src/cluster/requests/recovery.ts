@@ -36,7 +36,7 @@ export async function decideRecovery(
       'invalid_argument',
       `a recovery replaces the etcd of cluster ${cluster} with a new one: to confirm, add --confirm ${cluster}`,
     );
-  const source = backup ?? (await findOwnRecords(deps, cluster));
+  const source = backup ?? (await findOwnRecords(deps)).file;
   await rejectWhileUnsafe(ctx, deps, backup);
   rejectFormerAddress(deps);
   if (isPreview) return { cluster, advertise: own.membership().advertise };
@@ -46,14 +46,30 @@ export async function decideRecovery(
   return { cluster, advertise: own.membership().advertise, change };
 }
 
-/** Returns the path of this host's copy of the records, or null if its member has them. */
-async function findOwnRecords({ own, paths }: RequestDeps, cluster: string): Promise<string | null> {
-  if (await hasMemberData(paths)) return null;
-  const copy = await own.recordCopy.find();
-  if (copy !== null && (await readStateBackup(paths, copy)).head.cluster === cluster) return copy;
+/** The records with which this host would start a new etcd. */
+export interface RecoverySource {
+  /** A copy or a state backup on this host; null if its member of etcd has the records. */
+  readonly file: string | null;
+  /** RFC 3339. When that file last matched etcd. */
+  readonly currentAt: string | null;
+}
+
+/**
+ * Finds the newest records of its cluster that this host has.
+ * @throws `not_found`
+ */
+export async function findOwnRecords({ clusterId, own, paths }: RequestDeps): Promise<RecoverySource> {
+  if (await hasMemberData(paths)) return { file: null, currentAt: null };
+  const backups = (await own.stateBackups.list()).map((one) => ({ ...one, currentAt: one.createdAt }));
+  const [newest] = [await own.recordCopy.find(), ...backups]
+    .filter((one) => one !== null)
+    .filter(({ cluster }) => cluster === clusterId())
+    .toSorted((one, other) => other.currentAt.localeCompare(one.currentAt));
+  if (newest) return { file: newest.file, currentAt: newest.currentAt };
   throw new AppError(
     'not_found',
-    `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE"`,
+    `this host has no data of an etcd member in ${paths.etcdData}, and no copy of the records: run this command on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE". ` +
+      'To go on alone with the volumes of this host, run "docker openebs cluster leave --force"',
   );
 }
 

@@ -14,7 +14,7 @@ import { checkAdvertised, isLoopbackUrl, urlOf, writeMembership } from '../membe
 import { rotateAuthority, viewAuthority, type AuthorityView, type RotationOptions } from './authority.js';
 import { decideTeardown, type TeardownOptions, type Teardown } from '../teardown-decision.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
-import { type RecoveryOptions, decideRecovery } from './recovery.js';
+import { type RecoveryOptions, type RecoverySource, decideRecovery, findOwnRecords } from './recovery.js';
 import { type JoinOptions, join, leave, type LeaveOptions } from './join-leave.js';
 
 /** The requests about the cluster. They work only if the plugin runs its own etcd. */
@@ -23,6 +23,7 @@ export interface ClusterRequests {
   join(options: JoinOptions): Promise<ClusterChange>;
   leave(options: LeaveOptions): Promise<ClusterChange>;
   recover(options: RecoveryOptions): Promise<ClusterChange>;
+  recoverySource(): Promise<RecoverySource>;
   teardown(options: TeardownOptions): Promise<Teardown>;
   makeStateBackup(): Promise<void>;
   stateBackups(): Promise<StateBackupFile[]>;
@@ -48,6 +49,7 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
     join: (options: JoinOptions) => join(limited(), deps, options),
     leave: (options: LeaveOptions) => leave(limited(), deps, options),
     recover: (options: RecoveryOptions) => decideRecovery(limited(), deps, options),
+    recoverySource: () => findOwnRecords(deps),
     teardown: (options: TeardownOptions) => decideTeardown(ctx, state, options),
     async makeStateBackup() {
       await own.stateBackups.make(ctx);

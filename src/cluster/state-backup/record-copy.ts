@@ -1,8 +1,8 @@
 /**
- * A host without a member of etcd keeps a copy of the records while etcd runs on a single host. So the second
- * of two hosts can go on after the loss of the first, with `cluster recover`.
+ * A host without a member of etcd keeps a copy of the records. So any host can go on after the loss of all
+ * others, with `cluster recover`.
  */
-import { mkdir, rm } from 'node:fs/promises';
+import { mkdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
@@ -13,6 +13,7 @@ import { hasMemberData } from '../members/member-identity.js';
 import type { Membership } from '../members/membership.js';
 import type { StateSnapshot } from '../state/state.js';
 import { encodeStateBackup, sumOf } from './format.js';
+import { readStateBackup } from './state-backups.js';
 
 export interface RecordCopyDeps {
   readonly paths: HostPaths;
@@ -21,7 +22,16 @@ export interface RecordCopyDeps {
   readonly membership: () => Membership;
 }
 
-const EVERY_MS = 10_000;
+export interface FoundCopy {
+  /** On the host. */
+  readonly file: string;
+  readonly cluster: string;
+  /** RFC 3339. When it last matched etcd. */
+  readonly currentAt: string;
+}
+
+/** Several members are rarely lost together, and a large cluster has many hosts that would read them. */
+const EVERY = { fastMs: 10_000, slowMs: 300_000 };
 const READ_MS = 60_000;
 
 export class RecordCopy {
@@ -40,7 +50,8 @@ export class RecordCopy {
   run(ctx: Ctx): Promise<void> {
     return runRecurring(ctx, {
       what: 'copy the records',
-      every: EVERY_MS,
+      every: EVERY,
+      isIdle: () => this.#deps.membership().endpoints.length > 1,
       isDone: () => this.#deps.membership().advertise === null,
       run: () =>
         this.update(ctx).catch((reason: unknown) => {
@@ -53,24 +64,26 @@ export class RecordCopy {
   /** Writes the copy if the records have changed. Removes one that it no longer keeps current. */
   async update(ctx: Ctx): Promise<void> {
     const { paths, read } = this.#deps;
-    if (!(await this.#isNeeded())) {
+    if (await hasMemberData(paths)) {
       this.#sum = null;
       return rm(paths.view(this.#file), { force: true });
     }
     const snapshot = await read(withDeadline(ctx, READ_MS));
     const sum = sumOf(snapshot);
-    if (sum === this.#sum && (await this.find()) !== null) return;
+    const now = new Date();
+    if (sum === this.#sum && (await exists(paths.view(this.#file))))
+      return utimes(paths.view(this.#file), now, now);
     await mkdir(paths.view(paths.stateBackups), { recursive: true, mode: 0o700 });
-    await writeFileAtomic(paths.view(this.#file), await encodeStateBackup(snapshot, new Date()));
+    await writeFileAtomic(paths.view(this.#file), await encodeStateBackup(snapshot, now));
     this.#sum = sum;
   }
 
-  /** Returns the path of the copy on the host, or null if there is none. */
-  async find(): Promise<string | null> {
-    return (await exists(this.#deps.paths.view(this.#file))) ? this.#file : null;
-  }
-
-  async #isNeeded(): Promise<boolean> {
-    return this.#deps.membership().endpoints.length === 1 && !(await hasMemberData(this.#deps.paths));
+  /** Null if there is no copy, or a damaged one. */
+  async find(): Promise<FoundCopy | null> {
+    const { paths } = this.#deps;
+    const copy = await readStateBackup(paths, this.#file).catch(() => null);
+    if (copy === null) return null;
+    const { mtime } = await stat(paths.view(this.#file));
+    return { file: this.#file, cluster: copy.head.cluster, currentAt: mtime.toISOString() };
   }
 }

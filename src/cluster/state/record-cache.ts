@@ -67,6 +67,12 @@ export async function openRecordCache(options: RecordCacheOptions): Promise<Reco
   return new RecordCache(options, await files.load(file, log));
 }
 
+/** Replaces the file with these records, which shared state replaces as soon as it answers. */
+export function seedCache(file: string, records: readonly Pick<Entry, 'key' | 'value'>[]): Promise<void> {
+  const entries = records.map(({ key, value }) => ({ key, value, createRevision: 0, modRevision: 0 }));
+  return cacheFiles.save(file, { complete: true, entries });
+}
+
 /** Answers reads from memory, also while etcd is unavailable. */
 export class RecordCache {
   /** Resolves when the first snapshot of every prefix has arrived from shared state. */

@@ -1,4 +1,5 @@
 import type { ClusterExtension } from '../../cluster/extension.js';
+import { carriedKinds } from './carried-records.js';
 import { projectBackupsRecord } from './projects/summaries.js';
 import { appendOnlyRecord, backupDefaultRecord, backupKeys } from './records.js';
 import { repositoryRecord } from './repositories/repository-record.js';
@@ -10,5 +11,6 @@ export const clusterExtension: ClusterExtension = {
     [backupKeys.projectBackups]: projectBackupsRecord.format,
     [backupKeys.appendOnly('')]: appendOnlyRecord.format,
   },
+  carriedKinds,
   keysOfHost: (node) => [`${backupKeys.projectBackups}${node}`],
 };

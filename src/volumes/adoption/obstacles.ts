@@ -9,7 +9,11 @@ export interface Explanation {
   readonly advice: Advice;
 }
 
-export function explainObstacle(obstacle: Obstacle, { id, name }: VolumeKey, isNameFree: boolean): Explanation {
+export function explainObstacle(
+  obstacle: Obstacle,
+  { id, name }: VolumeKey,
+  isNameFree: boolean,
+): Explanation {
   const data = `is the data of volume ${name}`;
   const adopt = isNameFree
     ? advice`to use it again, run "${command`docker openebs volume adopt ${id}`}"`

@@ -38,8 +38,7 @@ export interface AdoptionFacts {
 }
 
 /** Why a volume is not adopted. `recorded`: on this host, in the trash, or in an unreadable record. */
-export type Obstacle =
-  'recorded' | 'owned' | 'outdated' | 'copied' | 'oldRecords' | 'removed' | 'nameTaken';
+export type Obstacle = 'recorded' | 'owned' | 'outdated' | 'copied' | 'oldRecords' | 'removed' | 'nameTaken';
 
 /** insert: gets new records. relocate: its records get this host as their place. */
 export type Verdict = 'insert' | 'relocate' | Obstacle;

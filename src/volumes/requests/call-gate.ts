@@ -1,4 +1,4 @@
-/** Keeps creates and mounts out while the host joins or leaves a cluster. */
+/** Keeps creates, removals and mounts out while the host joins or leaves a cluster. */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
@@ -35,7 +35,7 @@ export class CallGate {
   }
 
   /**
-   * Runs a call that makes a volume exist or uses it, so that `pause` waits for it.
+   * Runs a call that creates, removes or mounts a volume, so that `pause` waits for it.
    * @throws `unavailable` while paused
    */
   async run<T>(name: string, call: () => Promise<T>): Promise<T> {

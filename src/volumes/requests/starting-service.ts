@@ -80,7 +80,7 @@ export class StartingService implements VolumeService {
 
   async remove(ctx: Ctx, name: string): Promise<void> {
     const { service } = await this.#awaitStart(ctx, 'to change');
-    await service.remove(ctx, name);
+    await this.unlessPaused(name, () => service.remove(ctx, name));
   }
 
   async mount(ctx: Ctx, name: string, mountId: string): Promise<string> {
