@@ -4,7 +4,7 @@
  * INVARIANTS
  * - Nothing on this host sees shared state without them: Docker would forget the volumes, and path mounts
  *   would end. Until they are written, the cache has them, and shared state answers no call.
- * - Their file is deleted before any call is answered, so a repetition undoes nothing that this host has done.
+ * - Their file is deleted before any call is answered, so a repetition undoes no later change of this host.
  */
 import path from 'node:path';
 import { z } from 'zod';

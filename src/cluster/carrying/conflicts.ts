@@ -1,8 +1,8 @@
 /**
  * Decides whether a cluster can take what a joining host brings. Pure functions, but for `readCluster`.
  *
- * A cluster can still have the records of a volume that its host has taken away with `leave --force`, or whose
- * host was reinstalled. The joining host has the data, so its records replace those.
+ * A cluster can still have the records of a volume that its host has taken away with `leave --force`, or
+ * whose host was reinstalled. The joining host has the data, so its records replace those.
  */
 import type { Ctx } from '../../context.js';
 import { namesOfHosts } from '../../lib/host-names.js';

@@ -55,7 +55,7 @@ export async function rejectBlockedDeparture(ctx: Ctx, state: State, node: strin
     );
 }
 
-/** Frees the names of volumes that the node has taken along. One that another host has just attached stays. */
+/** Frees the names of the volumes that the node takes along, unless another host has just attached one. */
 export async function removeDeparted(
   ctx: Ctx,
   state: State,

@@ -203,7 +203,7 @@ export class Formation {
     );
     const seen = (this.#seen = await observation.observe(ctx, list));
     this.#rounds += 1;
-    if (seen.hasForeignMember || this.#isSearchDue(list)) await this.#followRecovery(ctx);
+    if (seen.hasForeignMember || this.#isSearchDue(seen)) await this.#followRecovery(ctx);
     // A full etcd cannot store what the manager is about to do.
     if (hasNoSpace(seen)) return false;
     const hasChanged = await manage(ctx, this.#manager, seen);
@@ -211,9 +211,11 @@ export class Formation {
     return hasChanged;
   }
 
-  #isSearchDue({ members }: MemberList): boolean {
+  #isSearchDue({ hosts, members }: ObservedCluster): boolean {
     const sinceMs = performance.now() - this.#searchedAt;
-    if (members.length === 1 && this.local.memberId !== null) return sinceMs >= ALONE_SEARCH_MS;
+    const isOnlyMember = members.length === 1 && this.local.memberId !== null;
+    const mayBeOutdated = this.#rounds === 1 || hosts.some(({ alive }) => !alive);
+    if (isOnlyMember && mayBeOutdated) return sinceMs >= ALONE_SEARCH_MS;
     return this.#rounds >= FIRST_SEARCH && sinceMs >= SEARCH_MS;
   }
 

@@ -22,8 +22,8 @@ export interface RequestDeps {
   readonly clusterId: () => string | null;
   readonly cache: Pick<RecordCache, 'close' | 'list'>;
   /**
-   * Rejects new creates, removals and mounts until the returned function is called. Resolves when the running ones have
-   * ended.
+   * Rejects new creates, removals and mounts until the returned function is called. Resolves when the running
+   * ones have ended.
    */
   readonly pause: (ctx: Ctx, why: string) => Promise<() => void>;
   readonly discover: (ctx: Ctx, specification: string, token: JoinToken) => Promise<readonly Address[]>;

@@ -217,7 +217,7 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, options: LeaveOptions): Pro
   return { cluster: null, advertise: null };
 }
 
-/** The pings of this host would hide the death of the cluster. Without its URL, `status` asks for a new one. */
+/** The pings of this host would hide the death of the cluster. `status` asks for a new URL. */
 function withoutSharedCheck(stored: StoredRecord): StoredRecord {
   if (stored.key !== keys.notification('healthchecks')) return stored;
   const value = records.notification.encode({ schema: 1, kind: 'healthchecks', isForFailuresOnly: false });

@@ -7,8 +7,8 @@ const repositories: CarriedKind = {
   key: backupKeys.repositories,
   identify: (stored) => repositoryRecord.decodeOrNull(stored)?.id,
   conflict: (name) =>
-    `the cluster has another repository ${name}: run "docker openebs repo rm ${name}" on the joining host, which deletes no backup, and add it under another name`,
-  note: 'schedules of this host that name no repository now use the default one of the cluster: "docker openebs repo ls"',
+    `the cluster has another repository ${name}: run "docker openebs backup repo rm --force ${name}" on the joining host, which deletes no backup, and add it under another name`,
+  note: 'schedules of this host that name no repository now use the default one of the cluster: "docker openebs backup repo ls"',
   // The cluster keeps its default. Ranks can be negative.
   adapt(stored, present) {
     const record = repositoryRecord.decodeOrNull(stored);
