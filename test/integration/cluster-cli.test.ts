@@ -653,9 +653,11 @@ describe('docker openebs cluster recover, restore', () => {
     revision: 12,
   };
   const backups = answer({ backups: [backup] });
+  const ownRecords = { 'GET /v1/cluster/recover': answer({ file: null, currentAt: null }) };
 
   it('recover waits until the plugin has replaced etcd, even if the state already looks right', async () => {
     plugin.routes = {
+      ...ownRecords,
       'GET /v1/cluster': answer(clusterWith({})),
       'POST /v1/cluster/recover': restarts(
         { cluster: 'c1', advertise: ADDRESS, change: 'x' },
@@ -669,8 +671,10 @@ describe('docker openebs cluster recover, restore', () => {
     expect(changes()).toEqual([['POST /v1/cluster/recover', { confirm: 'c1' }]]);
   });
 
-  it('recover asks for the cluster ID', async () => {
+  it('recover names the age of its copy, and asks for the cluster ID', async () => {
+    const currentAt = new Date(Date.now() - 3 * 3_600_000).toISOString();
     plugin.routes = {
+      'GET /v1/cluster/recover': answer({ file: '/copy', currentAt }),
       'GET /v1/cluster': inSequence(
         clusterWith({}, 'no leader'),
         clusterWith({}, 'no leader'),
@@ -680,7 +684,7 @@ describe('docker openebs cluster recover, restore', () => {
     };
     const { code, err } = await runWith(typing('c1'), 'cluster', 'recover');
     expect(code).toBe(0);
-    expect(err).toMatch(/^This starts a new etcd .*\nType the cluster ID c1 to continue: /);
+    expect(err).toMatch(/^This starts a new etcd .* is 3 h old.*\nType the cluster ID c1 to continue: /);
     expect(changes()).toEqual([['POST /v1/cluster/recover', { confirm: 'c1' }]]);
   });
 
@@ -692,7 +696,7 @@ describe('docker openebs cluster recover, restore', () => {
     // Standard input may be a pipe with other data.
     [typing('c1', false), [], /Confirm this/],
   ])('recover and restore change nothing without the cluster ID: %j %j', async (input, options, message) => {
-    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), ...backupOfC1 };
+    plugin.routes = { 'GET /v1/cluster': answer(clusterWith({})), ...backupOfC1, ...ownRecords };
     for (const words of [['recover'], ['state-backup', 'restore', '/x']]) {
       const ran = await runWith(input, 'cluster', ...words, ...options);
       expect(ran).toEqual({ code: 2, out: '', err: like(message) });
@@ -773,10 +777,11 @@ describe('docker openebs cluster leave', () => {
       'GET /v1/cluster': answer(clusterWith({})),
       'POST /v1/cluster/leave': restarts({ cluster: null, advertise: null }, own),
     };
-    const { code, out, err } = await run('cluster', 'leave', '--force');
+    expect(await run('cluster', 'leave', '--force')).toMatchObject({ code: 2, err: like(/add --yes/) });
+    const { code, out, err } = await run('cluster', 'leave', '--force', '--yes');
     expect(code).toBe(0);
     expect(out).toEqual(like(/^host \S+ has left the cluster, /));
-    expect(err).toMatch(/^the cluster loses 1 volume: db\nleaving the cluster\n/);
+    expect(err).toMatch(/^this host keeps 1 volume, which the cluster loses: db\n.*forgets.*\nleaving the cluster\n/);
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: true }]]);
   });
 

@@ -41,6 +41,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/volumes': READ_ONLY,
     '/v1/records': 'all records; only the names of fields hide their secrets',
     '/v1/cluster/state-backups/cluster': 'opens a file that the caller names',
+    '/v1/cluster/recover': 'a part of "cluster recover"',
     '/v1/inventory': 'for the dashboard',
     '/v1/services': 'for the dashboard',
     '/v1/revision': 'for the dashboard',

@@ -150,6 +150,10 @@ function start(
       liveness: stub({ close: () => undefined, onHeartbeat: () => undefined, noteOutage: () => undefined }),
     }),
     volumes: stub({
+      deps: stub({
+        adoption: stub({ search: () => Promise.resolve() }),
+        describer: stub({ check: () => Promise.resolve() }),
+      }),
       service: stub({ problems: () => ({}), lostVolumes: () => [] }),
       upkeep: stub<Upkeep>({
         reconcile: () => done('reconcile'),

@@ -26,6 +26,7 @@ const id = 'v111111111';
 let root: string;
 let paths: HostPaths;
 let state: State;
+let cached: { key: string; value: string }[];
 let service: StartingService;
 let certificates: Certificates;
 
@@ -34,6 +35,7 @@ beforeEach(async () => {
   paths = createHostPaths(root, join(root, 'mnt'));
   mkdirSync(paths.view(paths.state), { recursive: true });
   state = createMemoryState();
+  cached = [];
   service = new StartingService();
   service.ready({ service: volumesOf(recordTarget) });
   certificates = await ensureCertificates(join(root, 'certificates'), { addresses: [] });
@@ -51,6 +53,7 @@ function volumesOf(record: (name: string) => Promise<void>): VolumeService {
 
 async function put(key: string, value: string): Promise<void> {
   await state.transact(ctx, { if: [], then: [{ put: key, value }] });
+  cached.push({ key, value });
 }
 
 async function recordTarget(volume: string): Promise<void> {
@@ -92,7 +95,7 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
     state,
     node: 'a',
     clusterId: () => 'c1',
-    volumes: () => [],
+    cache: { list: (prefix: string) => cached.filter(({ key }) => key.startsWith(prefix)) },
     formation: advertise === null ? null : formation,
     hostname: () => Promise.resolve('host-a'),
     pause: service.gate.pause.bind(service.gate),
@@ -194,7 +197,7 @@ describe('leave by force', () => {
 });
 
 describe('join', () => {
-  it('is rejected if a volume was created during the discovery of hosts', async () => {
+  it('is rejected if a volume that cannot go along has appeared during the discovery of hosts', async () => {
     const { of, seen } = actions(null, {
       discover: async () => {
         await service.create(ctx, 'db', {});
@@ -207,7 +210,7 @@ describe('join', () => {
       id: 'a'.repeat(8),
       secret: 's'.repeat(20),
     });
-    await expect(of.join({ token })).rejects.toThrow('this host has 1 volume(s) (db)');
+    await expect(of.join({ token })).rejects.toThrow('this host cannot take 1 volume(s) along (db)');
     await service.create(ctx, 'web', {});
     expect(await readTransition(paths)).toBeNull();
     expect(seen().restarts).toBe(0);

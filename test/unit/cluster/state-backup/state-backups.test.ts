@@ -58,8 +58,8 @@ const backups = (keep = 3) =>
     keep,
   });
 
-it('a host has a copy of the records that follows them, as long as etcd runs on one other host', async () => {
-  let endpoints = ['https://10.0.0.1:23790'];
+it('a host has a copy of the records that follows them, and knows when it was last current', async () => {
+  const endpoints = ['https://10.0.0.1:23790'];
   const copy = new RecordCopy({
     paths,
     read: (caller) => state.range(caller, keys.root),
@@ -67,7 +67,7 @@ it('a host has a copy of the records that follows them, as long as etcd runs on 
   });
   const updated = async () => {
     await copy.update(ctx);
-    return readStateBackup(paths, (await copy.find())!);
+    return readStateBackup(paths, (await copy.find())!.file);
   };
   const { head } = await updated();
   await put(`${keys.transient}other`, 'no reason to write');
@@ -75,9 +75,10 @@ it('a host has a copy of the records that follows them, as long as etcd runs on 
   await put(keys.volume('new'), '{}');
   expect((await updated()).entries).toContainEqual([keys.volume('new'), '{}']);
   expect(await backups().list()).toEqual([]);
-  endpoints = [...endpoints, 'https://10.0.0.3:23790'];
-  await copy.update(ctx);
-  expect(await copy.find()).toBeNull();
+  const later = new Date('2040-01-01T00:00:00Z');
+  vi.setSystemTime(later);
+  await copy.update(ctx).finally(() => vi.useRealTimers());
+  expect(await copy.find()).toMatchObject({ cluster: 'c1', currentAt: later.toISOString() });
 });
 
 describe('a backup', () => {

@@ -859,7 +859,7 @@ describe('a host that was removed from the cluster', () => {
     await removeNodeA();
     await eventually(async () => {
       await two.remove(ctx, 'db');
-      expect(await storedKeys()).toEqual([]);
+      expect(await storedKeys()).toEqual([expect.stringContaining('/given-up-volumes/')]);
     });
     await two.create(ctx, 'db', { size: '2G' });
     expect((await two.get(ctx, 'db')).status).toMatchObject({ size: '2 GiB' });
@@ -884,7 +884,7 @@ describe('a host that was removed from the cluster', () => {
     users = [];
     await two.unmount(ctx, 'db', 'b');
     await two.remove(ctx, 'db');
-    expect(await storedKeys()).toEqual([]);
+    expect(await storedKeys()).toEqual([expect.stringContaining('/given-up-volumes/')]);
   });
 
   it('keeps a volume if the host that uses it is alive, or is unavailable for less than the failover time', async () => {
@@ -902,7 +902,7 @@ describe('a host that was removed from the cluster', () => {
     expect(await storedKeys()).toHaveLength(3);
     await memory.transact(ctx, { if: [], then: [{ delete: keys.alive('node-b') }] });
     await three.remove(ctx, 'db');
-    expect(await storedKeys()).toEqual([expect.stringContaining('/evictions/node-b/')]);
+    expect(await storedKeys()).toEqual([expect.stringContaining('/evictions/node-b/'), expect.stringContaining('/given-up-volumes/')]);
   });
 
   it('still removes its own volumes', async () => {

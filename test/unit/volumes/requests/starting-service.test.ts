@@ -141,10 +141,10 @@ describe('a pause of the service', () => {
     await expect(starting.mount(caller(), 'db', 'b')).rejects.toMatchObject({ code: 'unavailable' });
     await starting.unmount(caller(), 'db', 'a');
     await starting.get(caller(), 'db');
-    await starting.remove(caller(), 'db');
+    await expect(starting.remove(caller(), 'db')).rejects.toMatchObject({ code: 'unavailable' });
     resume();
     await starting.create(caller(), 'web', {});
-    expect(calls).toEqual(['unmount db a', 'get db', 'remove db', 'create web']);
+    expect(calls).toEqual(['unmount db a', 'get db', 'create web']);
   });
 
   it('fails after its deadline with the names of the volumes in progress, and then allows all calls', async () => {

@@ -119,8 +119,8 @@ it("reports data of another node, because the host may have lost that node's ID"
     {
       what: '/var/lib/openebs/pools/default/vknown1111',
       why: 'is the data of volume db, which host FORMER stores according to the records',
-      hint: expect.stringMatching(/is a copy.*delete.*openebs set NODE_ID=FORMER$/) as string,
-      remedies: [{ command: ['docker', 'openebs', 'set', 'NODE_ID=FORMER'] }],
+      hint: expect.stringMatching(/is a copy.*delete.*openebs host rm --force FORMER": this host then adopts/) as string,
+      remedies: [{ command: ['docker', 'openebs', 'host', 'rm', '--force', 'FORMER'] }],
     },
   ]);
   // Two hosts with the same node ID would overwrite each other's volumes.
