@@ -183,6 +183,23 @@ export function describePool(name: string, ctx: Ctx, start: () => PoolUnderTest,
       expect(await pool.sizeOf(other)).toBe(other.sizeBytes);
     });
 
+    it('keeps a description only while its data is in place, if it belongs to a host', async () => {
+      const { descriptions } = pool;
+      expect(descriptions !== undefined).toBe(pool.hasHost);
+      if (descriptions === undefined) return;
+      await descriptions.write(one, 'without data');
+      expect(await descriptions.read(one)).toBeNull();
+      for (const replica of [one, other]) {
+        await pool.create(ctx, replica, leaveBlank);
+        for (const text of ['old', replica.volumeId]) await descriptions.write(replica, text);
+      }
+      expect(await descriptions.list()).toHaveLength(2);
+      await pool.trash(one, 'label');
+      expect([await descriptions.read(one), await descriptions.read(other)]).toEqual([null, other.volumeId]);
+      await pool.delete(other);
+      expect([await descriptions.list(), await descriptions.read(other)]).toEqual([[], null]);
+    });
+
     it('tells a pool whose disk is missing from one that has its data', async () => {
       await pool.create(ctx, one, leaveBlank);
       await pool.requireData();

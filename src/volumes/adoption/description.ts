@@ -19,7 +19,7 @@ export interface Description {
 
 /** `record` is a text, because the record of a volume has a version and migrations of its own. */
 export const descriptionFormat = new Format(
-  'volume description',
+  'replica description',
   z.object({ origin: originShape, record: z.string() }),
 );
 

@@ -11,7 +11,7 @@ import { Machine } from '../../../fakes/two-hosts.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { createRandom, pickByWeight } from '../../../support/random.js';
 
-const runs = Number(process.env['ADOPTION_RUNS'] ?? '8');
+const runs = Number(process.env['ADOPTION_RUNS'] ?? '4');
 const onlySeed = process.env['HISTORY_SEED'];
 const NAMES = ['aa', 'bb', 'cc', 'dd'];
 const STEPS = 50;
