@@ -1,5 +1,5 @@
 /**
- * Two hosts of the volume service in memory, each with its own disk, which lose power, recover, leave and join.
+ * Two hosts of the volume service in memory, each with its disk, which lose power, recover, leave and join.
  * The steps between two processes call the code that the plugin calls.
  */
 import { rmSync } from 'node:fs';
@@ -7,7 +7,11 @@ import { join } from 'node:path';
 import { writeCarried } from '../../src/cluster/carrying/arrival.js';
 import { readCluster, reviewJoin } from '../../src/cluster/carrying/conflicts.js';
 import { namesOf, selectCarried, type StoredRecord } from '../../src/cluster/carrying/selection.js';
-import { decodeStateBackup, encodeStateBackup, type StateBackup } from '../../src/cluster/state-backup/format.js';
+import {
+  decodeStateBackup,
+  encodeStateBackup,
+  type StateBackup,
+} from '../../src/cluster/state-backup/format.js';
 import { loadStateBackup } from '../../src/cluster/state-backup/replace-etcd.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
@@ -123,7 +127,10 @@ export class Machine {
     const plugin = (await this.host.start()) as NonNullable<Machine['plugin']>;
     const { signal } = (this.#life = new AbortController());
     this.plugin = plugin;
-    await this.run(({ upkeep }) => Promise.resolve(upkeep.follow({ ...ctx, signal })));
+    await this.run(({ upkeep }) => {
+ upkeep.follow({ ...ctx, signal });
+ return Promise.resolve();
+ });
     this.#tellOther();
   }
 
@@ -180,7 +187,12 @@ export class Machine {
   /** `cluster join`. Returns the conflicts that have refused it. */
   async joinOther(): Promise<readonly string[]> {
     const [{ etcd }, carried] = [this.other, this.carried()];
-    const { conflicts } = reviewJoin(namesOf(carried, []), this.node, [], await readCluster(ctx, etcd.state, []));
+    const { conflicts } = reviewJoin(
+      namesOf(carried, []),
+      this.node,
+      [],
+      await readCluster(ctx, etcd.state, []),
+    );
     if (conflicts.length === 0) await this.arriveAt(etcd, carried);
     return conflicts;
   }

@@ -781,7 +781,9 @@ describe('docker openebs cluster leave', () => {
     const { code, out, err } = await run('cluster', 'leave', '--force', '--yes');
     expect(code).toBe(0);
     expect(out).toEqual(like(/^host \S+ has left the cluster, /));
-    expect(err).toMatch(/^this host keeps 1 volume, which the cluster loses: db\n.*forgets.*\nleaving the cluster\n/);
+    expect(err).toMatch(
+      /^this host keeps 1 volume, which the cluster loses: db\n.*forgets.*\nleaving the cluster\n/,
+    );
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: true }]]);
   });
 

@@ -238,10 +238,11 @@ export async function listeningPorts(host: LabHost): Promise<string[]> {
 
 /**
  * Keys that change independently of volumes: the registrator's, those about containers, and the state of the
- * certificate authority, which a host writes some seconds after its first start.
+ * certificate authority, which a host writes some seconds after its first start. The notes of volumes that
+ * were given up stay for good.
  */
 export const volumeIndependentKeys =
-  /^\/openebs\/(events|registry|objects|services|vsms|authority|inventory|projects|project-backups)\b/;
+  /^\/openebs\/(events|registry|objects|services|vsms|authority|inventory|projects|project-backups|given-up-volumes)\b/;
 
 /**
  * Lists the mounts in the plugin's directory as the engine sees them: `ID: ext4` for each mount (several if
@@ -297,7 +298,12 @@ async function filesOf(host: LabHost): Promise<string[]> {
   }
   // A target keeps its notes about the last initiator, and falls asleep at some time.
   const changing = /^\.\/containers\/(openebs-keeper.*|.*\/(served|writer)|openebs-target-.*\/(asleep|ctl))$/;
-  return files.filter((name) => !changing.test(name));
+  // A volume gets its description a moment after its data.
+  const isDescription = (name: string) => {
+    const data = name.replace(/volume-(\w+)\.json$/, '$1');
+    return data !== name && files.includes(data);
+  };
+  return files.filter((name) => !changing.test(name) && !isDescription(name));
 }
 
 /**

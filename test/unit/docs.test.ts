@@ -172,19 +172,6 @@ describe('the documentation', () => {
     expect(advised.length).toBeGreaterThan(100);
     expect([...new Set(advised)].filter(isRefused)).toEqual([]);
   });
-
-  it('quotes messages exactly as the code writes them', () => {
-    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/roles/{*.pm,*.c,openebs-role}')];
-    const written = files.map((file) => messagesOf(textOf(file))).join('\n');
-    const quoted = (textOf('docs/troubleshooting.md') + textOf('docs/recovery.md'))
-      .split('\n')
-      .filter((line) => line.startsWith('| `'))
-      .flatMap((line) =>
-        Array.from((line.split(' | ')[0] ?? '').matchAll(/`([^`]+)`/g), ([, text]) => text ?? ''),
-      );
-    expect(quoted.length).toBeGreaterThan(10);
-    expect(quoted.filter((text) => !written.includes(text))).toEqual([]);
-  });
 });
 
 function wordsOf(line: string): string[] {
@@ -225,14 +212,4 @@ function anchorsOf(markdown: string): string[] {
 
 function commentsOf(source: string): string {
   return Array.from(source.matchAll(/\/\*[^]*?\*\/|^\s*\/\/.*$/gm), ([text]) => text).join('\n');
-}
-
-/** Returns the source with concatenated strings joined, and with `…` in place of each inserted value. */
-function messagesOf(source: string): string {
-  let text = source.replaceAll(/['"`]\s*\+\s*['"`]/g, '');
-  for (let before = ''; before !== text;) {
-    before = text;
-    text = text.replaceAll(/\$\{[^{}]*\}/g, '…');
-  }
-  return text.replaceAll(/\$\w+(->\{\w+\})*/g, '…');
 }

@@ -1,4 +1,4 @@
-/** A host keeps the volumes on its disk: through a join, a leave, older records, and the loss of all records. */
+/** A host keeps its volumes through a join, a leave, older records, and the loss of all records. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
 import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
@@ -28,19 +28,23 @@ let token: string;
 /** Writes to `db` on the second host through all changes of its cluster. */
 let writer: Writer;
 
-const volumesOf = async (host: LabHost) => (await openebsOk(host, 'volume ls -q')).split(/\s+/).filter(Boolean);
+const volumesOf = async (host: LabHost) =>
+  (await openebsOk(host, 'volume ls -q')).split(/\s+/).filter(Boolean);
 const join = () => openebs(second, 'cluster join -', `${token}\n`);
 
 async function createWithNote(host: LabHost, name: string): Promise<string> {
   await createVolume(host, name, { size: '100M' });
   await runOn(host, name, `echo ${name} >/data/note; sync /data/note`);
   const { id } = await statusOf(host, name);
-  await waitFor('it has its description', () => host.shellOk(`ls ${POOLS}/*/volume-${id}.json`), { ignoreErrors: true });
+  await waitFor('it has its description', () => host.shellOk(`ls ${POOLS}/*/volume-${id}.json`), {
+    ignoreErrors: true,
+  });
   return id;
 }
 
 beforeAll(async () => {
-  for (const name of ['first', 'second']) hosts.push(await startProductHost({ name, bootScript: withCli() }, GRACE));
+  for (const name of ['first', 'second'])
+    hosts.push(await startProductHost({ name, bootScript: withCli() }, GRACE));
   [first, second] = hosts as [LabHost, LabHost];
 });
 afterAll(() => closeAll(hosts));
@@ -67,10 +71,17 @@ step('a host joins while its container writes', async () => {
 
 step('it leaves with its volumes, unless another host uses one', async () => {
   await first.ok('run', '-d', '--name', 'far', '-v', 'mine:/data', 'lab');
-  expect((await openebs(second, 'cluster leave --keep-volumes --yes')).stderr).toContain('other hosts use mine');
+  expect((await openebs(second, 'cluster leave --keep-volumes --yes')).stderr).toContain(
+    'other hosts use mine',
+  );
   await first.ok('rm', '-f', 'far');
-  await waitFor('it is released', async () => (await openebs(second, 'cluster leave --keep-volumes --dry-run')).code === 0);
-  expect((await openebs(second, 'cluster leave --keep-volumes')).stderr).toMatch(/keeps 2 volumes[^]*add --yes/);
+  await waitFor(
+    'it is released',
+    async () => (await openebs(second, 'cluster leave --keep-volumes --dry-run')).code === 0,
+  );
+  expect((await openebs(second, 'cluster leave --keep-volumes')).stderr).toMatch(
+    /keeps 2 volumes[^]*add --yes/,
+  );
   await openebsOk(second, 'cluster leave --keep-volumes --yes');
   await writer.waitForPasses();
   expect([await volumesOf(first), await volumesOf(second)]).toEqual([['both'], ['db', 'mine']]);
@@ -100,7 +111,9 @@ step('volumes that are newer than a state backup come back, with their writers',
   const writers = [await startWriter(second, 'near', 'near'), await startWriter(first, 'far', 'far')];
   for (const one of writers) await one.waitForPasses(1);
   await openebsOk(first, `cluster state-backup restore ${file} --yes`);
-  await waitFor('they are adopted', async () => (await volumesOf(first)).length === 5, { ignoreErrors: true });
+  await waitFor('they are adopted', async () => (await volumesOf(first)).length === 5, {
+    ignoreErrors: true,
+  });
   for (const one of writers) await one.waitForPasses();
   expect(await statusOf(first, 'far')).toMatchObject({ attachedHost: 'first' });
   for (const one of writers) await one.finish();
@@ -114,7 +127,9 @@ step('a disk of another host is adopted only after that host is removed', async 
   await first.shellOk(`cp -a --sparse=always ${second.lib}/openebs/pools/default /var/lib/disk`);
   await second.powerOff();
   await first.shellOk(`mv /var/lib/disk ${POOLS}/moved`);
-  await untilStatus(first, 'it names the remedy', ({ findings }) => findings.some(({ todo }) => todo.includes('then adopts')));
+  await untilStatus(first, 'it names the remedy', ({ findings }) =>
+    findings.some(({ todo }) => todo.includes('then adopts')),
+  );
   expect(await statusOf(first, 'mine')).toMatchObject({ host: 'second' });
   await openebsOk(first, 'host rm --force second');
   await waitFor('it is adopted', async () => (await statusOf(first, 'near')).pool === 'moved');

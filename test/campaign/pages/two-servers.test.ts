@@ -1,4 +1,4 @@
-/** The blocks of two-servers.md. First the host with etcd is lost and returns, and then the other one is lost. */
+/** The blocks of two-servers.md. The host with etcd is lost and returns, and then the other one is lost. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { agreeing } from '../../support/applications.js';
 import { startSftpServer } from '../../support/backup-servers.js';
@@ -42,8 +42,7 @@ async function backUp(host: LabHost, other: LabHost, block: string) {
   return server;
 }
 
-const takeOver = () =>
-  blockOf('two-servers', 'host rm').replace(/backup restore.*/, '$& --yes');
+const takeOver = () => blockOf('two-servers', 'host rm').replace(/backup restore.*/, '$& --yes');
 
 beforeAll(async () => {
   const bootScript = await withOwnDirectories();
@@ -59,7 +58,8 @@ page('they join with their running projects, and back up to each other', async (
   await runOn(web1, 'notes', 'echo mine >/data/note');
   await installCompose(web2, '5.5.1');
   const file = { services: { web: { image: 'lab', volumes: ['./data:/data'] } } };
-  const wiki = 'mkdir -p /srv/wiki/data; cd /srv/wiki; cat >compose.yaml; echo home >data/pages; docker compose up -d';
+  const wiki =
+    'mkdir -p /srv/wiki/data; cd /srv/wiki; cat >compose.yaml; echo home >data/pages; docker compose up -d';
   await follow(web2, wiki, /Started/, JSON.stringify(file));
   await follow(web2, `cd /srv/wiki; ${agreeing('docker openebs project protect wiki -o backup=none')}`);
   const startedAt = () => web2.ok('inspect', '--format', '{{.State.StartedAt}}', 'wiki-web-1');
@@ -67,7 +67,11 @@ page('they join with their running projects, and back up to each other', async (
 
   const token = tokenIn(await follow(web1, blockOf('two-servers', 'cluster init')));
   await follow(web2, blockOf('two-servers', 'cluster join'), /has joined/, `${token}\n`);
-  await follow(web2, "docker exec wiki-web-1 sh -c 'echo joined >>/data/pages'; cat /srv/wiki/data/pages", /^home\njoined$/m);
+  await follow(
+    web2,
+    "docker exec wiki-web-1 sh -c 'echo joined >>/data/pages'; cat /srv/wiki/data/pages",
+    /^home\njoined$/m,
+  );
   expect(await startedAt()).toBe(before);
 
   await backUp(web1, web2, blockOf('two-servers', 'repo add on-web2'));
@@ -90,7 +94,11 @@ page('the second reports the loss of the first, and goes on with its project', a
   await follow(web2, `${recover} --dry-run`, /copy of the records, which is \d+ (s|min) old/);
   await follow(web2, `${recover} --yes`, /runs the new etcd/);
   await follow(web2, takeOver());
-  await follow(web2, 'docker exec shop-web-1 cat /data/orders; docker exec wiki-web-1 cat /data/pages', /^tea\nhome\njoined\n$/);
+  await follow(
+    web2,
+    'docker exec shop-web-1 cat /data/orders; docker exec wiki-web-1 cat /data/pages',
+    /^tea\nhome\njoined\n$/,
+  );
 });
 
 page('the first returns with its own volumes, and keeps its old data apart', async () => {
@@ -114,8 +122,15 @@ page('the first goes on after the loss of the second', async () => {
   await waitFor('its copy is current', () => web1.shellOk(copy), { ignoreErrors: true });
   await web2.powerOff();
   await follow(web1, `${blockOf('two-servers', 'cluster recover').trim()} --yes`);
-  await waitFor('the heartbeat has ended', async () => /^web2 .*unavailable/m.test(await follow(web1, 'docker openebs host ls')), { everyMs: 3000 });
-  const swapped = takeOver().replace('force web1', 'force web2').replace('on-web2', 'on-web1').replaceAll('shop', 'wiki');
+  await waitFor(
+    'the heartbeat has ended',
+    async () => /^web2 .*unavailable/m.test(await follow(web1, 'docker openebs host ls')),
+    { everyMs: 3000 },
+  );
+  const swapped = takeOver()
+    .replace('force web1', 'force web2')
+    .replace('on-web2', 'on-web1')
+    .replaceAll('shop', 'wiki');
   await follow(web1, swapped);
   await follow(web1, 'docker exec wiki-web-1 cat /data/pages', /^home\njoined\n$/);
 });

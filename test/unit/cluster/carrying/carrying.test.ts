@@ -27,11 +27,22 @@ import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const DB = readyVolumeWith({ node: 'new' });
 const kinds = carriedKindsOf(
-  [{ carriedKinds: () => [{ key: '/repos/', identify: ({ value }) => value, conflict: (name) => `another ${name}` }] }],
+  [
+    {
+      carriedKinds: () => [
+        { key: '/repos/', identify: ({ value }) => value, conflict: (name) => `another ${name}` },
+      ],
+    },
+  ],
   'new',
 );
 
-const stored = (changes: Partial<VolumeRecord> = {}, node: string | null = 'new', user?: string, generation = 1) => {
+const stored = (
+  changes: Partial<VolumeRecord> = {},
+  node: string | null = 'new',
+  user?: string,
+  generation = 1,
+) => {
   const volume = { ...withActiveReplica(DB, { node, generation }), ...changes };
   const attachment = user === undefined ? null : newAttachmentRecord(volume, user);
   return recordsOf({ volume, target: null, attachment });
@@ -70,14 +81,21 @@ it('says that the URL of the cluster stays, and sends no URL', () => {
   const brought = namesOf([notification('https://ntfy.example/mine')], kinds);
   const notesWith = (url: string) => reviewJoin(brought, 'new', kinds, clusterOf([notification(url)])).notes;
   expect(notesWith('https://ntfy.example/mine')).toEqual([]);
-  expect(notesWith('https://ntfy.example/theirs')).toEqual([expect.stringContaining('that of the cluster stays')]);
+  expect(notesWith('https://ntfy.example/theirs')).toEqual([
+    expect.stringContaining('that of the cluster stays'),
+  ]);
   expect(JSON.stringify(brought)).not.toContain('ntfy.example');
 });
 
 it('carries only its own volumes, without other hosts and operations', () => {
   const all = [...stored({ reservation }, 'new', 'old'), ...stored(OTHER, 'old', 'new'), host('new')];
   const [only, ...others] = bundlesOf(listerOf(selectCarried(listerOf(all), 'new', kinds)));
-  expect([only?.volume.name, only?.volume.reservation, only?.attachment, others]).toEqual(['db', undefined, null, []]);
+  expect([only?.volume.name, only?.volume.reservation, only?.attachment, others]).toEqual([
+    'db',
+    undefined,
+    null,
+    [],
+  ]);
 });
 
 it.each<[string, StoredRecord[], RegExp | null]>([

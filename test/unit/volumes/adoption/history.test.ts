@@ -63,7 +63,8 @@ async function start(machine: Machine, name: string) {
   machine.containers.delete(name);
   if (!(await unlessRefused(machine.run(({ service }) => service.mount(ctx, name, 'app'))))) return;
   const { id } = recordOf(machine, name)!;
-  if (before !== undefined && machine.stores(before)) expect(id, 'the container has its own data').toBe(before);
+  if (before !== undefined && machine.stores(before))
+    expect(id, 'the container has its own data').toBe(before);
   machine.containers.set(name, id);
 }
 
@@ -101,14 +102,22 @@ const actions: readonly Action[] = [
       return unlessRefused(one.run(({ service }) => service.unmount(ctx, name, 'app')));
     },
   },
-  { what: 'removes', weight: 2, when: (one, name) => one.hasEtcd && recordOf(one, name) !== null, run: remove },
+  {
+    what: 'removes',
+    weight: 2,
+    when: (one, name) => one.hasEtcd && recordOf(one, name) !== null,
+    run: remove,
+  },
   { what: 'copies the records', weight: 1, when: (one) => one.hasEtcd, run: (one) => one.copyRecords() },
   { what: 'maintains', weight: 3, when: () => true, run: (one) => one.maintain() },
   {
     what: 'is lost',
     weight: 2,
     when: (one) => one.plugin !== null && one.other.plugin !== null,
-    run: (one) => Promise.resolve(one.powerOff()),
+    run(one) {
+ one.powerOff();
+ return Promise.resolve();
+ },
   },
   { what: 'returns', weight: 2, when: (one) => one.plugin === null, run: (one) => powerOn(one) },
   {
@@ -189,7 +198,10 @@ async function runHistory(seed: number): Promise<void> {
   try {
     while (told.length < STEPS) {
       const [machine, name] = [random.pick(world.machines), random.pick(NAMES)];
-      const action = pickByWeight(random, actions.filter(({ when }) => when(machine, name)));
+      const action = pickByWeight(
+        random,
+        actions.filter(({ when }) => when(machine, name)),
+      );
       told.push(`${machine.node} ${action.what} (${name})`);
       await action.run(machine, name, world);
       await sleep(1);
@@ -204,7 +216,8 @@ async function runHistory(seed: number): Promise<void> {
   }
 }
 
-const seeds = onlySeed === undefined ? Array.from({ length: runs }, (_, index) => index + 1) : [Number(onlySeed)];
+const seeds =
+  onlySeed === undefined ? Array.from({ length: runs }, (_, index) => index + 1) : [Number(onlySeed)];
 
 it.each(seeds)('history %d has one writer for each volume, and loses none', runHistory);
 
@@ -225,7 +238,9 @@ it('a lost host keeps apart what the survivor has given up, also after the next 
     await create(two, 'restored', world);
     await powerOn(one, two.etcd);
     const mounting = one.run(({ service }) => service.mount(ctx, 'restored', 'app'));
-    await expect(mounting).rejects.toThrow(/is not the volume restored that this host had before.*volume adopt/);
+    await expect(mounting).rejects.toThrow(
+      /is not the volume restored that this host had before.*volume adopt/,
+    );
     await one.maintain();
     const stored = () => one.plugin!.deps.records.volumesOn('one');
     expect(stored()).toEqual(['kept', 'newer']);
@@ -233,7 +248,8 @@ it('a lost host keeps apart what the survivor has given up, also after the next 
     await one.arriveAt(await one.newCluster(), []);
     await one.maintain();
     expect(stored()).toEqual(['kept', 'newer']);
-    const adopt = (name?: string) => one.run(({ deps }) => deps.adoption.adopt(ctx, world.volumes[0]!.id, name));
+    const adopt = (name?: string) =>
+      one.run(({ deps }) => deps.adoption.adopt(ctx, world.volumes[0]!.id, name));
     await expect(adopt('kept')).rejects.toThrow('volume kept already exists');
     expect(await adopt('old')).toBe('old');
     await expect(adopt()).rejects.toMatchObject({ code: 'not_found' });

@@ -31,13 +31,21 @@ const reservation = { operation: 'o1', kind: 'move', node: 'other', hold: 'none'
 it.each<[string, Partial<AdoptionFacts>, Verdict]>([
   ['a recovery has lost it', {}, 'insert'],
   ['it comes from another cluster', { origin: foreign }, 'insert'],
-  ['its cluster has lost all records, and kept its ID', { origin: { ...origin, createdAt: 'now' } }, 'insert'],
+  [
+    'its cluster has lost all records, and kept its ID',
+    { origin: { ...origin, createdAt: 'now' } },
+    'insert',
+  ],
   ['a new etcd has no record of a cluster yet', { origin: null }, 'insert'],
   ['the same records lack it', { origin }, 'removed'],
   ['it was given up after a recovery', { wasGivenUp: true }, 'removed'],
   ['a cluster that it had left has given it up', { origin: foreign, wasGivenUp: true }, 'insert'],
   ['a user wants it back', { origin, wasGivenUp: true, isRequested: true }, 'insert'],
-  ['etcd is from before a recovery', { origin: { ...origin, incarnation: 0 }, isRequested: true }, 'oldRecords'],
+  [
+    'etcd is from before a recovery',
+    { origin: { ...origin, incarnation: 0 }, isRequested: true },
+    'oldRecords',
+  ],
   ['its name is taken', { isNameTaken: true }, 'nameTaken'],
   ['the name that a user wants is taken', { isNameTaken: true, isRequested: true }, 'nameTaken'],
   ['two found volumes have its name', { hasNamesake: true }, 'nameTaken'],
@@ -53,7 +61,11 @@ it.each<[string, Partial<AdoptionFacts>, Verdict]>([
   ['its host was removed, and two pools have it', { recorded: on('other'), hasCopy: true }, 'copied'],
   ['its host was removed during its removal', { recorded: on('other', { status: 'removing' }) }, 'owned'],
   ['its host was removed during an operation', { recorded: on('other', { reservation }) }, 'owned'],
-  ['its new host was removed in a move', { recorded: withActiveReplica(on('other'), { state: 'cutover' }) }, 'owned'],
+  [
+    'its new host was removed in a move',
+    { recorded: withActiveReplica(on('other'), { state: 'cutover' }) },
+    'owned',
+  ],
 ])('if %s', (_what, facts, verdict) => {
   expect(judgeFound({ origin, volume }, { ...nothingKnown, ...facts })).toBe(verdict);
 });

@@ -902,7 +902,10 @@ describe('a host that was removed from the cluster', () => {
     expect(await storedKeys()).toHaveLength(3);
     await memory.transact(ctx, { if: [], then: [{ delete: keys.alive('node-b') }] });
     await three.remove(ctx, 'db');
-    expect(await storedKeys()).toEqual([expect.stringContaining('/evictions/node-b/'), expect.stringContaining('/given-up-volumes/')]);
+    expect(await storedKeys()).toEqual([
+      expect.stringContaining('/evictions/node-b/'),
+      expect.stringContaining('/given-up-volumes/'),
+    ]);
   });
 
   it('still removes its own volumes', async () => {

@@ -119,7 +119,9 @@ it("reports data of another node, because the host may have lost that node's ID"
     {
       what: '/var/lib/openebs/pools/default/vknown1111',
       why: 'is the data of volume db, which host FORMER stores according to the records',
-      hint: expect.stringMatching(/is a copy.*delete.*openebs host rm --force FORMER": this host then adopts/) as string,
+      hint: expect.stringMatching(
+        /is a copy.*delete.*openebs host rm --force FORMER": this host then adopts/,
+      ) as string,
       remedies: [{ command: ['docker', 'openebs', 'host', 'rm', '--force', 'FORMER'] }],
     },
   ]);
