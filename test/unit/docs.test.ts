@@ -213,3 +213,13 @@ function anchorsOf(markdown: string): string[] {
 function commentsOf(source: string): string {
   return Array.from(source.matchAll(/\/\*[^]*?\*\/|^\s*\/\/.*$/gm), ([text]) => text).join('\n');
 }
+
+/** Returns the source with concatenated strings joined, and with `…` in place of each inserted value. */
+function messagesOf(source: string): string {
+  let text = source.replaceAll(/['"`]\s*\+\s*['"`]/g, '');
+  for (let before = ''; before !== text;) {
+    before = text;
+    text = text.replaceAll(/\$\{[^{}]*\}/g, '…');
+  }
+  return text.replaceAll(/\$\w+(->\{\w+\})*/g, '…');
+}
