@@ -111,6 +111,7 @@ const oldCeph: Step = {
 
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
+  ADOPTION_RUNS: '300',
   HISTORY_RUNS: '3000',
   PROPOSAL_RUNS: '6000',
   STATE_KILLS: '50',

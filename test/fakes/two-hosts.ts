@@ -128,9 +128,9 @@ export class Machine {
     const { signal } = (this.#life = new AbortController());
     this.plugin = plugin;
     await this.run(({ upkeep }) => {
- upkeep.follow({ ...ctx, signal });
- return Promise.resolve();
- });
+      upkeep.follow({ ...ctx, signal });
+      return Promise.resolve();
+    });
     this.#tellOther();
   }
 

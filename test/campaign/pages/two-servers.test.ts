@@ -1,7 +1,7 @@
 /** The blocks of two-servers.md. The host with etcd is lost and returns, and then the other one is lost. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { agreeing } from '../../support/applications.js';
-import { startSftpServer } from '../../support/backup-servers.js';
+import { type BackupServer, startSftpServer } from '../../support/backup-servers.js';
 import { tokenIn, untilStatus } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { waitFor } from '../../support/exec.js';
@@ -16,7 +16,8 @@ const page = createSequence();
 const hosts: LabHost[] = [];
 let web1: LabHost;
 let web2: LabHost;
-let serverOfWeb1: { start(): Promise<void> };
+let serverOfWeb1: BackupServer;
+let serverOfWeb2: BackupServer;
 
 const NTFY = 'http://127.0.0.1:8080/topic';
 
@@ -74,7 +75,7 @@ page('they join with their running projects, and back up to each other', async (
   );
   expect(await startedAt()).toBe(before);
 
-  await backUp(web1, web2, blockOf('two-servers', 'repo add on-web2'));
+  serverOfWeb2 = await backUp(web1, web2, blockOf('two-servers', 'repo add on-web2'));
   serverOfWeb1 = await backUp(web2, web1, blockOf('two-servers', 'repo add on-web1'));
   await follow(web2, 'docker openebs backup ls --project wiki', /on-web1/);
 });
@@ -93,7 +94,8 @@ page('the second reports the loss of the first, and goes on with its project', a
   const recover = blockOf('two-servers', 'cluster recover').trim();
   await follow(web2, `${recover} --dry-run`, /copy of the records, which is \d+ (s|min) old/);
   await follow(web2, `${recover} --yes`, /runs the new etcd/);
-  await follow(web2, takeOver());
+  await follow(web2, takeOver().replace(/sftp:\S+/, serverOfWeb2.url));
+  await follow(web2, 'docker openebs backup create --project shop');
   await follow(
     web2,
     'docker exec shop-web-1 cat /data/orders; docker exec wiki-web-1 cat /data/pages',
@@ -103,6 +105,7 @@ page('the second reports the loss of the first, and goes on with its project', a
 
 page('the first returns with its own volumes, and keeps its old data apart', async () => {
   await web1.powerOn();
+  await web1.shellOk('mkdir -p /run/sshd');
   await serverOfWeb1.start();
   const { findings } = await untilStatus(web1, 'it names its old data', (status) =>
     status.findings.some(({ todo }) => todo.includes('volume adopt')),
@@ -129,7 +132,8 @@ page('the first goes on after the loss of the second', async () => {
   );
   const swapped = takeOver()
     .replace('force web1', 'force web2')
-    .replace('on-web2', 'on-web1')
+    .replace(/sftp:\S+/, serverOfWeb1.url)
+    .replaceAll('on-web2', 'on-web1')
     .replaceAll('shop', 'wiki');
   await follow(web1, swapped);
   await follow(web1, 'docker exec wiki-web-1 cat /data/pages', /^home\njoined\n$/);

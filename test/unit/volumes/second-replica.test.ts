@@ -54,7 +54,12 @@ async function checkAll(): Promise<void> {
 function orphanedOn(node: Node) {
   const { deps } = cluster.plugin(node);
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
-  return findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
+  return findOrphanedItems(ctx, {
+    ...deps,
+    adoption: { explain: () => null },
+    engine,
+    roles: stub({ list: () => Promise.resolve([]) }),
+  });
 }
 
 /** What a host has of the volume. */

@@ -36,7 +36,7 @@ describe('completion', () => {
     [['v'], ['version', 'volume', ':4']],
     [
       ['volume', ''],
-      ['forget', 'inspect', 'ls', 'resize', 'restore', 'rm', 'update', ':4'],
+      ['adopt', 'forget', 'inspect', 'ls', 'resize', 'restore', 'rm', 'update', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],

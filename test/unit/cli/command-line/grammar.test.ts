@@ -20,7 +20,7 @@ const DOCKER_VERBS = [
 ];
 /** Think twice before you add one. */
 const OWN_VERBS =
-  `accept add browse ca cancel clone default down drain explain failover find forget label move protect recover release repair
+  `accept add adopt browse ca cancel clone default down drain explain failover find forget label move protect recover release repair
   resize restore rollback state-backup test unprotect verify voters`.split(/\s+/);
 
 const withVerb = (verb: string) => commands.filter(({ name }) => name.endsWith(` ${verb}`));

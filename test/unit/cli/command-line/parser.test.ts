@@ -41,6 +41,7 @@ describe('parseCommandLine', () => {
     });
     expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({
       force: false,
+      keepVolumes: false,
       dryRun: false,
       yes: false,
       timeout: 90_000,

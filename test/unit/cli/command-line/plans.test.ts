@@ -17,7 +17,7 @@ const STOPPING = [
   ['backup rm 1a2b3c4d', 'volume db', 'refuses'],
   ['cluster ca --rotate', 'new certificates', 'refuses'],
   ['cluster down', 'All data is kept', 'acts'],
-  ['cluster leave --force', 'loses 1 volume: db', 'acts'],
+  ['cluster leave --force', 'the cluster loses: db', 'refuses'],
   ['cluster leave --to web2', 'volumes that move', 'refuses'],
   ['cluster recover', 'starts a new etcd', 'refuses'],
   ['cluster state-backup restore /var/lib/copy', 'newer than the backup are lost', 'refuses'],
@@ -46,7 +46,7 @@ const OTHERS = {
     'backup browse, backup find, project inspect, dashboard, logs, placement explain, notify test',
   'it only adds':
     'backup create, backup verify, backup repo add, cluster state-backup, cluster token create, context update, notify add, ' +
-    'pool create, pool resize, snapshot create, volume resize',
+    'pool create, pool resize, snapshot create, volume adopt, volume resize',
   'it changes a setting, and containers go on':
     'backup default, backup release, backup repo update, cluster init, cluster join, cluster voters, host label, install, ' +
     'placement default, pool default, set, volume update',
@@ -65,6 +65,7 @@ const protection = { since: '', options: {} };
 const ANSWERS: Readonly<Record<string, unknown>> = {
   'GET /v1/applications': { applications: [] },
   'GET /v1/cluster': { id: 'c1', node: 'A', formation: { voters: 1 } },
+  'GET /v1/cluster/recover': { currentAt: null },
   'GET /v1/cluster/state-backups/cluster': { id: 'c1' },
   'GET /v1/copies': {
     copies: [{ name: 'staging', original: 'shop', createdAt: TIME, directory: '/srv/staging', volumes: [] }],

@@ -218,7 +218,12 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   const { deps } = cluster.plugin('one');
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
   const report = () =>
-    findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
+    findOrphanedItems(ctx, {
+      ...deps,
+      adoption: { explain: () => null },
+      engine,
+      roles: stub({ list: () => Promise.resolve([]) }),
+    });
   await cluster.tidy('one');
   expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
   expect(await report()).toEqual([]);

@@ -61,7 +61,12 @@ function relieve(node: Node): Promise<string[]> {
 function orphansOn(node: Node): Promise<unknown[]> {
   const { deps } = cluster.plugin(node);
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
-  return findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
+  return findOrphanedItems(ctx, {
+    ...deps,
+    adoption: { explain: () => null },
+    engine,
+    roles: stub({ list: () => Promise.resolve([]) }),
+  });
 }
 
 const POINTS: readonly FailPoint[] = [

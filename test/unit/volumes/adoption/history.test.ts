@@ -115,9 +115,9 @@ const actions: readonly Action[] = [
     weight: 2,
     when: (one) => one.plugin !== null && one.other.plugin !== null,
     run(one) {
- one.powerOff();
- return Promise.resolve();
- },
+      one.powerOff();
+      return Promise.resolve();
+    },
   },
   { what: 'returns', weight: 2, when: (one) => one.plugin === null, run: (one) => powerOn(one) },
   {
