@@ -12,7 +12,7 @@ import { stub } from '../../../../support/stub.js';
 it.each([
   ['default', '70 to 90 %'],
   ['device', '70 to 90 %'],
-  ['image', '50 to 65 %'],
+  ['image', '50 to 75 %'],
   ['replicated', 'about a sixth'],
   ['ceph', 'waits for Ceph'],
 ])('says for the pool %s what the page of costs says', async (pool, figure) => {
