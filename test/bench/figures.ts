@@ -5,7 +5,7 @@
  *
  * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some
  * figures of I/O changed by half although their code did not, so their limits catch only large regressions.
- * The slacks of idle volumes, of protected directories and of the replicated pool are from one run.
+ * The slacks of commands, idle volumes, protected directories and the replicated pool are from one run.
  */
 export interface Figure {
   /**
@@ -75,7 +75,53 @@ const NOISY_RATE =
   'each rate is the difference of two times, and the ratio varies from 60 to 100 % between runs';
 const THREE_COPIES = 'three OSDs share the two processors of one machine';
 
+const START = 'the command starts Node, and then asks the plugin several times';
+const SCAN = 'it reads the containers and the files of the project again';
+const CHECKS = 'each step checks the pool and the backing file of each volume again';
+const RESTICS = 'restic starts several times, each in a container, and derives its key each time';
+
+/** A large project has the limits of a small one: no command may fall further behind its plain tool. */
+export const COMMANDS = {
+  'plan of protect': { slack: 3.6, cause: SCAN },
+  protect: { slack: 4.9, cause: WALKS },
+  'snapshot create': { slack: 1.2, cause: CHECKS },
+  'project inspect': { slack: 2.5, cause: SCAN },
+  'project ls': { slack: 1.9, cause: START },
+  'volume ls': { slack: 1.4, cause: START },
+  'pool ls': { slack: 1.8, cause: START },
+  'operation ls': { slack: 1.5, cause: START },
+  status: { slack: 2, cause: START },
+  doctor: { slack: 2.2, cause: START },
+  'snapshot ls': { slack: 1.2, cause: START },
+  'plan of a rollback': { slack: 4.7, cause: SCAN },
+  rollback: { slack: 3.4, cause: CHECKS },
+  'first backup': { slack: 3.6, cause: RESTICS },
+  'later backup': { slack: 3.1, cause: RESTICS },
+  'backup ls': { slack: 1.6, cause: RESTICS },
+  'backup browse': { slack: 3.1, cause: RESTICS },
+  'restore of a file': { slack: 5.3, cause: RESTICS },
+  'dashboard, overview': {},
+  'dashboard, snapshots': {},
+  'dashboard, project-cost': {},
+  'dashboard, project-backup-cost': { slack: 1.4, cause: SCAN },
+  'dashboard, events': {},
+  'dashboard, backups': { slack: 1.4, cause: RESTICS },
+  'dashboard, backup-runs': { slack: 1.7, cause: RESTICS },
+  prune: {},
+  unprotect: { slack: 4.9, cause: WALKS },
+} satisfies Record<string, Figure>;
+
+const commandRows = Object.entries(COMMANDS).flatMap(([name, figure]): [string, Figure][] => [
+  [`small project: ${name}`, figure],
+  [`large project: ${name}`, { ...figure, isLong: true }],
+]);
+
 export const figures = {
+  commands: {
+    ...Object.fromEntries(commandRows),
+    'small project: protect, processor time of the plugin': { isWork: true, slack: 3, cause: CHECKS },
+    'up of a service with six secrets': {},
+  },
   counts: {
     ...rowsOf(FLUSHES, (pool, commit) => `flushes for a commit that ${commit}, ${pool}`),
     'flushes for a commit that overwrites, replicated pool': { isLong: true },
@@ -227,6 +273,7 @@ export const figures = {
   protect: {
     'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
     'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },
+    'disk that a pool takes, 5 minutes after a peak': { isLong: true },
     'protect, 100,000 files': { slack: 1.9, isLong: true, cause: WALKS },
     'protect, 100,000 files: stop': { slack: 2.6, isLong: true, cause: WALKS },
     'protect, 6 local volumes: stop': { isWork: true },

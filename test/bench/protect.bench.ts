@@ -2,12 +2,12 @@
  * Measures how long `project protect` stops a quiet project of three services, and what it adds to an update.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { withCli } from '../support/cli.js';
+import { openebsOk, withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
 import { sleep } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
-import { NO_TRASH, startProductHost } from '../support/product.js';
-import { makeSharingPool } from '../support/snapshots.js';
+import { createVolume, inside, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
+import { makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { updatesOf } from '../support/updates.js';
 import { atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
 
@@ -151,6 +151,36 @@ test.each([
     yardstick: 'fixed',
   });
   await shop.run(`${compose} stop`);
+});
+
+test.runIf(hasLongFigures)('measures what a pool keeps of a peak', async () => {
+  const takenGib = async () =>
+    Number.parseInt(await host.shellOk('du -B1 /var/lib/openebs/pool-images/growing.xfs')) / 2 ** 30;
+  await openebsOk(host, 'pool create growing');
+  await createVolume(host, 'peak', { pool: 'growing', size: '16G', autogrow: 'disk', fs: 'xfs' });
+  await startIdle(host, 'peak', 'peak');
+  await inside(host, 'peak', 'head -c 10M /dev/urandom >/data/kept; sync /data/kept');
+  // A new image takes its first seconds to get ahead of its data.
+  await sleep(sized(5000, 0));
+  const before = await takenGib();
+  await inside(
+    host,
+    'peak',
+    `dd if=/dev/zero of=/data/peak bs=1M count=${String(sized(4096, 8))} conv=fsync`,
+  );
+  await takeSnapshot(host, 'peak', 'peak');
+  await sleep(sized(5000, 0));
+  const atPeak = await takenGib();
+  await inside(host, 'peak', 'rm /data/peak; sync /data');
+  await openebsOk(host, 'snapshot rm peak@peak');
+  const endMs = performance.now() + 300_000;
+  while ((await takenGib()) > before + 1 && performance.now() < endMs) await sleep(1000);
+  atMost('disk that a pool takes, 5 minutes after a peak', await takenGib(), {
+    goal: before + 1,
+    unit: 'GiB',
+    yardstick: `as before the peak, plus 1 GiB; at the peak ${atPeak.toFixed(1)}`,
+  });
+  await host.ok('rm', '-f', 'peak');
 });
 
 test.runIf(hasLongFigures)('measures a directory with many small files', async () => {

@@ -261,6 +261,7 @@ export const parts: readonly Part[] = [
     steps: [
       'backups',
       'cluster-api',
+      'commands',
       'copy',
       'counts',
       'disk',

@@ -1,0 +1,214 @@
+/**
+ * Times the commands for a project, and the calls of the dashboard, beside the plain tools that do the same
+ * jobs. On a slow processor the plugin's own process is most of the cost, so each row also names its time.
+ */
+import { afterAll, beforeAll, describe, test } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../support/applications.js';
+import { addLocalRepository, type LocalRepository } from '../support/backups.js';
+import { startDashboard } from '../support/dashboard.js';
+import { sleep } from '../support/exec.js';
+import type { LabHost } from '../support/lab.js';
+import { NO_TRASH } from '../support/product.js';
+import type { COMMANDS } from './figures.js';
+import { readProcesses } from './processes.js';
+import { atMost, hasLongFigures, isShort, median, report, sized, timedMs } from './table.js';
+
+/** Each service has two mounts, each folder 1,000 files, and the database five tables. */
+const SMALL = { size: 'small', services: 3, folders: 1, tableMib: 4, sparseGib: 0 };
+const LARGE = { size: 'large', services: 20, folders: 100, tableMib: 1024, sparseGib: 100 };
+type Shape = typeof SMALL;
+
+const ROUNDS = sized(5, 1);
+const TEST = { timeout: 1_800_000 };
+let host: LabHost;
+let repository: LocalRepository;
+
+beforeAll(async () => {
+  host = await startApplicationHost('commands', NO_TRASH);
+  repository = await addLocalRepository(host);
+});
+
+afterAll(async () => {
+  await host.close();
+  report('commands');
+});
+
+function pluginMs(): number {
+  return readProcesses(host).find(({ command }) => command.includes('/app/dist/main.js'))?.ms ?? NaN;
+}
+
+/** Returns the medians of the time of some work, and of the plugin's processor time meanwhile. */
+async function measure(work: () => Promise<unknown>, rounds = 1): Promise<{ ms: number; pluginMs: number }> {
+  const [times, used]: [number[], number[]] = [[], []];
+  for (let round = 0; round < rounds; round += 1) {
+    const before = pluginMs();
+    times.push(await timedMs(work));
+    used.push(pluginMs() - before);
+  }
+  return { ms: median(times), pluginMs: median(used) };
+}
+
+interface Goal {
+  readonly ms: number;
+  readonly text: string;
+}
+
+function goalOf(tool: string, toolMs: number, factor: number, moreSeconds = 0): Goal {
+  const more = moreSeconds > 0 ? `, plus ${String(moreSeconds)} s` : '';
+  const text = `${String(factor)} x ${tool} (${toolMs.toFixed(0)} ms)${more}`;
+  return { ms: factor * toolMs + 1000 * moreSeconds, text };
+}
+
+async function start(project: Application, { size, services, folders, tableMib, sparseGib }: Shape) {
+  const page = `$$((round * 7919 % ${String(tableMib * 128)}))`;
+  const writer = `round=0; while round=$$((round + 1)); do for n in 1 2 3 4 5; do
+    dd if=/dev/urandom of=/data/table$$n bs=8k count=1 seek=${page} conv=notrunc,fsync 2>/dev/null
+  done; sleep 1; done`;
+  const others = Array.from({ length: services - 2 }, (_, index) => `app${String(index)}`);
+  const otherOf = (name: string) => idleService({ volumes: [`${name}:/data`, `./${name}:/more`] });
+  await project.write({
+    'compose.yaml': {
+      services: {
+        db: idleService({ command: ['sh', '-c', writer], volumes: ['db:/data', './images:/images'] }),
+        web: idleService({ volumes: ['./files:/data', './config:/config:ro'] }),
+        ...Object.fromEntries(others.map((name) => [name, otherOf(name)])),
+      },
+      volumes: Object.fromEntries(['db', ...others].map((name) => [name, {}])),
+    },
+    'config/settings': 'color=blue\n',
+  });
+  await project.run(`mkdir images; truncate -s ${String(sparseGib)}G images/disk; echo data >>images/disk
+    for folder in $(seq ${String(folders)}); do
+      mkdir -p files/$folder
+      head -c 2000K /dev/urandom | split -b 2K -a 3 - files/$folder/
+    done
+    docker compose create; cd /var/lib/docker/volumes/${size}_db/_data
+    head -c ${String(tableMib)}M /dev/urandom | tee table1 table2 table3 table4 >table5
+    cd -; docker compose start; sync -f .`);
+}
+
+describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (shape) => {
+  const { size } = shape;
+  let project: Application;
+  let copying: Goal;
+  let listing: Goal;
+  let listingBackups: Goal;
+  let deletionMs: number;
+  const plainMs = async (script: string, rounds = 1) => (await measure(() => project.run(script), rounds)).ms;
+  const resticMs = async (script: string) => (await measure(() => repository.run(script))).ms;
+  const time = async (name: keyof typeof COMMANDS, script: string, goal: Goal, rounds = 1) => {
+    const measured = await measure(() => project.run(script, TEST.timeout), rounds);
+    const yardstick = `${goal.text}; the plugin has computed for ${measured.pluginMs.toFixed(0)} ms`;
+    atMost(`${size} project: ${name}`, measured.ms, { goal: goal.ms, unit: 'ms', yardstick });
+    return measured;
+  };
+
+  test('protect', TEST, async () => {
+    project = new Application(host, size);
+    await start(project, { ...(isShort ? SMALL : shape), size });
+    const tables = `/var/lib/docker/volumes/${size}_db/_data`;
+    const copyMs = await plainMs(`mkdir ../copy; cp -a . ${tables} ../copy; sync -f .`);
+    deletionMs = await plainMs('rm -r ../copy; sync -f .');
+    copying = goalOf('cp -a and sync', copyMs, 3, 5);
+    const protect = 'docker openebs project protect --convert ./files --convert ./images -o backup=none';
+    const looking = goalOf(
+      'compose ps and find',
+      await plainMs('docker compose ps; find . -size +1T', ROUNDS),
+      5,
+    );
+    await time('plan of protect', `${protect} --dry-run`, looking);
+    const { pluginMs: usedMs } = await time('protect', `${protect} --yes`, copying);
+    if (shape === SMALL)
+      atMost('small project: protect, processor time of the plugin', usedMs, {
+        goal: 2750,
+        unit: 'ms',
+        yardstick: 'fixed; it also creates the pool',
+      });
+  });
+
+  test('undo, and the lists', TEST, async () => {
+    // The plugin checks the new volumes and containers once more.
+    await sleep(sized(20_000, 0));
+    const psMs = await plainMs('docker compose ps', ROUNDS);
+    listing = goalOf('compose ps', psMs, 2);
+    await time(
+      'snapshot create',
+      `docker openebs snapshot create -p ${size} --yes`,
+      goalOf('compose ps', psMs, 2, 1),
+    );
+    const lists = ['project inspect', 'project ls', 'volume ls', 'pool ls', 'operation ls'] as const;
+    for (const words of lists) await time(words, `docker openebs ${words}`, listing, ROUNDS);
+    // They exit with 1, because the project has no backup yet.
+    for (const words of ['status', 'doctor'] as const)
+      await time(words, `docker openebs ${words} || [ $? = 1 ]`, listing, ROUNDS);
+    await time('snapshot ls', `docker openebs snapshot ls -p ${size}`, listing, ROUNDS);
+    const updateMs = await plainMs('docker compose up -d --force-recreate');
+    // The plugin finishes the snapshot of that update.
+    await sleep(10_000);
+    const rollback = `docker openebs snapshot rollback -p ${size}`;
+    await time('plan of a rollback', `${rollback} --dry-run`, listing, ROUNDS);
+    await time('rollback', `${rollback} --yes`, goalOf('compose up', updateMs, 2, 2));
+  });
+
+  test('backups', TEST, async () => {
+    const tables = `$(docker volume inspect -f '{{.Mountpoint}}' ${size}_db)/`;
+    const plain = `restic -r /var/lib/plain-${size}`;
+    const backUp = `${plain} backup ${project.directory} ${tables}`;
+    await repository.run(`${plain} init`);
+    const create = `docker openebs backup create -p ${size} --yes`;
+    await time('first backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
+    await time('later backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
+    listingBackups = goalOf('restic snapshots', await resticMs(`${plain} snapshots`), 2);
+    await time('backup ls', `docker openebs backup ls -p ${size}`, listingBackups);
+    const folder = `${project.directory}/files/1`;
+    const browsing = goalOf('restic ls', await resticMs(`${plain} ls latest ${folder}`), 2);
+    await time('backup browse', `docker openebs backup browse -p ${size} --path files/1`, browsing);
+    const restoring = goalOf('restic dump', await resticMs(`${plain} dump latest ${folder}/aaa | wc -c`), 2);
+    const restore = `docker openebs backup restore -p ${size} --path files/1/aaa --to /srv/of-${size} --yes`;
+    await time('restore of a file', restore, restoring);
+  });
+
+  test('the dashboard', TEST, async () => {
+    const dashboard = await startDashboard(host);
+    const get = (call: string) =>
+      `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?project=${size}'`;
+    // It answers a repeated call from memory.
+    for (const call of ['overview', 'snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
+      await time(`dashboard, ${call}`, get(call), listing);
+    for (const call of ['backups', 'backup-runs'] as const)
+      await time(`dashboard, ${call}`, get(call), listingBackups);
+    await dashboard.stop();
+  });
+
+  test('the way back', TEST, async () => {
+    await time('prune', 'docker openebs project prune --yes', goalOf('rm -r and sync', deletionMs, 2, 2));
+    await time('unprotect', 'docker openebs project unprotect --yes', copying);
+    await project.run('docker compose down -v');
+  });
+});
+
+test('measures the start of a service with six secrets from the environment', async () => {
+  const secrets = ['one', 'two', 'three', 'four', 'five', 'six'];
+  const times = { local: new Array<number>(), 'openebs:latest': new Array<number>() };
+  for (let round = 0; round < ROUNDS; round += 1)
+    for (const [driver, measured] of Object.entries(times)) {
+      const project = new Application(host, `secrets-${driver.slice(0, 5)}`);
+      await project.write({
+        'compose.yaml': {
+          services: { app: idleService({ secrets, volumes: ['data:/data'] }) },
+          secrets: Object.fromEntries(secrets.map((name) => [name, { environment: 'PASSWORD' }])),
+          volumes: { data: { driver } },
+        },
+        '.env': 'PASSWORD=of-the-bench\n',
+      });
+      if (round === 0) await project.run('docker compose up -d; docker compose down');
+      await sleep(sized(3000, 0));
+      measured.push(await timedMs(() => project.run('docker compose up -d')));
+      await project.run('docker compose down');
+    }
+  atMost('up of a service with six secrets', median(times['openebs:latest']), {
+    goal: 1.5 * median(times.local),
+    unit: 'ms',
+    yardstick: `1.5 x with a local volume (${median(times.local).toFixed(0)} ms)`,
+  });
+});
