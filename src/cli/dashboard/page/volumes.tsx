@@ -4,6 +4,7 @@ import { useContext } from 'preact/hooks';
 import { few } from '../../../lib/text.js';
 import type { DeletedVolumeView } from '../../../volumes/trash/deleted-volumes.js';
 import { size, span } from '../../output/table.js';
+import { hasNoLimit } from '../../volume-size.js';
 import type { ShownTime, VolumeRow } from '../messages.js';
 import { RestoreButton } from './actions.js';
 import { Age, Badge, UsageBar, Now, type OverviewProps, Section, Link, Links } from './parts.js';
@@ -28,11 +29,12 @@ function shareOf({ usedBytes = 0, freeBytes = 0 }: Status): number {
 
 /** Shows how full a volume is. */
 export function Used({ status }: VolumeRow): VNode {
-  const { usedBytes, sizeBytes = 0 } = status;
-  if (usedBytes === undefined)
+  const { usedBytes, freeBytes = 0 } = status;
+  const sizeBytes = hasNoLimit(status) ? (usedBytes ?? 0) + freeBytes : (status.sizeBytes ?? 0);
+  if (usedBytes === undefined || sizeBytes === 0)
     return (
       <span class="muted" title="No host has measured it yet">
-        – of {size(sizeBytes)}
+        {hasNoLimit(status) ? '–' : `– of ${size(sizeBytes)}`}
       </span>
     );
   return <UsageBar usedBytes={usedBytes} sizeBytes={sizeBytes} share={shareOf(status)} />;
