@@ -87,7 +87,7 @@ export const coreCodes = {
   'orphaned-item': {
     means: 'data belongs to no volume',
     command: 'volume restore ID',
-    onlyIf: 'the records call it deleted',
+    onlyIf: 'the records call it deleted, and status does not advise to adopt it',
   },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },
   'system-disk-full': {
