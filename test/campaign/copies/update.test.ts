@@ -80,7 +80,7 @@ describe.skipIf(whyNoConda !== null)(`the update of a project${whyNoConda ? `: $
   const publish = (version: string) =>
     shop.run(`
       old=$(docker images -q ${APP}); docker commit --change 'ENV VERSION=${version}' $(docker create --name draft lab) ${APP}
-      docker rm draft; docker push -q ${APP}; [ -z "$old" ] || { new=$(docker images -q ${APP}); docker tag $old ${APP}; docker rmi $new; }`);
+      docker rm draft; docker push -q ${APP}; [ -z "$old" ] || docker tag $old ${APP}`);
   const production = async () => [
     await shop.run(
       `docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker compose ps -aq | sort); docker images -q ${APP}`,
