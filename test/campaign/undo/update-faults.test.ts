@@ -66,7 +66,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await waitFor('the project runs', () => shop.inside('app', 'echo runs'), { ignoreErrors: true });
     await openebsOk(host, 'project inspect shop').catch(() => '');
     expect(await updatesOf(host, 'shop')).toEqual([]);
-    expect(await pins()).toEqual([]);
+    await waitFor('the pins of the stops have ended', async () => (await pins()).length === 0);
   });
 
   it('gets one for a migration and the up that follows, and is rolled back after a prune', async () => {
