@@ -24,6 +24,7 @@ import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import { isProjectName, parseProjectName } from '../../projects/front.js';
+import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf } from '../summary.js';
 import type { BackupDeps } from '../deps.js';
@@ -318,14 +319,17 @@ export class Rehearsals {
     await this.#cleanUp(ctx, operation);
   }
 
-  /** A host that has only the repository has no project to report on. */
+  /**
+   * A host that has only the repository has no project to report on. The summary has the proof of the first
+   * repository, about which a rehearsal from a further one says nothing.
+   */
   async #report(
     ctx: Ctx,
-    { parameters: { project } }: Running,
+    { parameters: { project, repository } }: Running,
     changes: Partial<ProjectBackupSummary>,
   ): Promise<void> {
     const state = await this.#deps.projects.findState(project);
-    if (state)
+    if (state && !furtherRepositoriesOf(state).includes(repository))
       await changeSummary(ctx, this.#deps, { id: state.id, name: project }, (now) => ({
         ...now,
         ...changes,

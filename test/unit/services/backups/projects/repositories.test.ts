@@ -119,6 +119,18 @@ it('restores from the first one, unless the second has a later round', async () 
   await expect(plan()).rejects.toThrow('--repo s3');
 });
 
+it('does not take a rehearsal from the second one for a proof of the first', async () => {
+  const hosts = await start();
+  await hosts.openebs('project protect shop -o backup-verify=monthly');
+  hosts.restic.before = (called) => {
+    if (called === 'restore') throw new RepositoryError('failed', 'the server has refused');
+  };
+  await expect(hosts.openebs('backup verify --project shop')).rejects.toThrow('the server has refused');
+  hosts.restic.before = () => undefined;
+  await hosts.openebs('backup verify --project shop --repo s3');
+  expect((await hosts.findings()).map(({ code }) => code)).toContain('verification-failed');
+});
+
 it.each(['main,main', 'main,', 'main,missing'])('refuses backup-repo=%s', async (names) => {
   const hosts = await BackupPlugins.start();
   await createProjectVolume(hosts, 'db');
