@@ -120,25 +120,24 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
 }
 
 /**
- * Returns the newest selected backup of each volume and project in `others`, if `own` has only older ones or
- * none.
+ * Returns the backup of each selected volume, directory and project that a restore would take if both
+ * repositories were one, where that is in `others`. The parts of a run share its defect, so they stay
+ * together.
  */
 export function newerBackups(
   own: readonly Backup[],
   others: readonly Backup[],
   selection: Selection,
 ): Backup[] {
-  const newestIn = (all: readonly Backup[]) =>
-    new Map(
-      backupsOf(all, selection)
-        .filter(({ time }) => Date.parse(time) <= (selection.atMs ?? Infinity))
-        .map((one) => [backupSubjectOf(one), one]),
-    );
-  const rivals = newestIn(own);
-  return [...newestIn(others).values()].filter((one) => {
-    const rival = rivals.get(backupSubjectOf(one));
-    return rival === undefined || Date.parse(one.time) > Date.parse(rival.time);
-  });
+  const defects = new Map([...defectsFor(own, selection), ...defectsFor(others, selection)]);
+  // Of two with one time, that in `own` comes last.
+  const all = [...backupsOf(others, selection), ...backupsOf(own, selection)]
+    .filter(({ time }) => Date.parse(time) <= (selection.atMs ?? Infinity))
+    .toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
+  const isOwn = new Set(own);
+  return [...Map.groupBy(all, backupSubjectOf).values()]
+    .flatMap((rivals) => preferredOf(rivals, defects).at(-1) ?? [])
+    .filter((one) => !isOwn.has(one));
 }
 
 /** Names what a backup is of, such as `volume db`. */

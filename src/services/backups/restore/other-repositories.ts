@@ -3,6 +3,7 @@ import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { few } from '../../../lib/text.js';
 import { lineageOf } from '../backup-plan.js';
+import { runOf } from '../defects.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { newerBackups, backupSubjectOf, wantsAll } from './choice.js';
@@ -26,7 +27,7 @@ export interface NewerBackups {
 const OTHER_REPOSITORY_MS = 60_000;
 
 /** A project with several repositories gets a backup in each, one after the other. */
-const ROUND_MS = 3_600_000;
+const ROUND_MS = 10 * 60_000;
 
 /**
  * Looks for newer backups elsewhere: after a change of `backup-repo`, the former repository has only stale
@@ -57,7 +58,15 @@ export async function searchOtherRepositories(
         );
         return [];
       });
-    const newer = newerBackups(backups, withoutSameRound(listed, backups), request);
+    const ofSameRound = findSameRound(listed, backups);
+    const better = newerBackups(backups, listed, request);
+    const isCopy = (one: Backup) =>
+      ofSameRound.has(one) && backups.some((own) => backupSubjectOf(own) === backupSubjectOf(one));
+    const [copies, newer] = [better.filter(isCopy), better.filter((one) => !isCopy(one))];
+    if (copies.length > 0)
+      found.notes.push(
+        `repository ${other.name} got its backup of ${few([...new Set(copies.map(({ project }) => project ?? ''))])} right after this one. To take that: --repo ${other.name}`,
+      );
     found.newer.push(...newer.map(backupSubjectOf));
     // Any host can write the record of a repository, so only root's word makes it a source.
     const isSource = request.isOneOfAll === true && (await deps.allowed.isAllowed(other.url));
@@ -76,17 +85,25 @@ export async function searchOtherRepositories(
   return found;
 }
 
-/** Leaves out the runs that have followed a complete one in `own` at once, and so have the same state. */
-function withoutSameRound(others: readonly Backup[], own: readonly Backup[]): Backup[] {
-  const complete = own.filter(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);
-  const follows = (later: Backup, earlier: Backup) => {
-    const delayMs = Date.parse(later.time) - Date.parse(earlier.time);
-    const isSame = later.name === earlier.name && later.rolledBack === earlier.rolledBack;
-    return isSame && delayMs >= 0 && delayMs < ROUND_MS;
-  };
-  const same = others.filter(
-    (one) => one.isOneOfSeveral && complete.some((earlier) => follows(one, earlier)),
-  );
-  const runs = new Set(same.map(({ run }) => run));
-  return others.filter(({ run }) => !runs.has(run));
+/** Returns the backups of the runs that have followed a complete one of their kind in `own` at once. */
+function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<Backup> {
+  const complete = runsOf(own).flatMap((run) => {
+    const files = run.find(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);
+    // The files have the time at which their run has begun.
+    return files ? { files, endMs: Math.max(...run.map(({ time }) => Date.parse(time))) } : [];
+  });
+  const isOfRound = (run: readonly Backup[]) =>
+    complete.some(({ endMs, files }) => {
+      const delayMs = Date.parse(run[0]?.time ?? '') - endMs;
+      const isSame = ({ kind, project, rolledBack, type }: Backup) =>
+        project === files.name &&
+        kind === files.kind &&
+        (type !== 'project' || rolledBack === files.rolledBack);
+      return delayMs >= 0 && delayMs < ROUND_MS && run.every(isSame);
+    });
+  return new Set(runsOf(others).filter(isOfRound).flat());
+}
+
+function runsOf(backups: readonly Backup[]): Backup[][] {
+  return [...Map.groupBy(backups, runOf).values()];
 }

@@ -112,9 +112,9 @@ it('restores from the first one, unless the second has a later round', async () 
   const hosts = await start();
   const plan = () => hosts.openebs('backup restore db --as copy --dry-run');
   hosts.passHours(0.1);
-  await hosts.openebs('backup create --project shop --repo s3');
-  await plan();
-  hosts.passHours(2);
+  await hosts.openebs('backup create --project shop');
+  expect(await plan()).toContain('To take that: --repo s3');
+  hosts.passHours(0.5);
   await hosts.openebs('backup create --project shop --repo s3');
   await expect(plan()).rejects.toThrow('--repo s3');
 });
@@ -129,6 +129,13 @@ it('does not take a rehearsal from the second one for a proof of the first', asy
   hosts.restic.before = () => undefined;
   await hosts.openebs('backup verify --project shop --repo s3');
   expect((await hosts.findings()).map(({ code }) => code)).toContain('verification-failed');
+});
+
+it('takes no backup by hand for a part of the scheduled round', async () => {
+  const hosts = await start();
+  hosts.passHours(0.1);
+  await hosts.openebs('backup create --project shop --repo s3');
+  await expect(hosts.openebs('backup restore db --as copy --dry-run')).rejects.toThrow('--repo s3');
 });
 
 it.each(['main,main', 'main,', 'main,missing'])('refuses backup-repo=%s', async (names) => {

@@ -164,6 +164,18 @@ it('finds what another repository has of a later time, or has alone', () => {
   expect(newer({ volume: 'web' })).toEqual([]);
 });
 
+it('takes a whole project from the repository with the complete run, although the other has begun a later one', () => {
+  const run = (at: number, ...names: string[]) =>
+    names.map((name) =>
+      backup(name, at, { project: 'shop', health: 'working', type: name === 'shop' ? 'project' : 'volume' }),
+    );
+  const complete = run(5, 'db', 'files', 'shop');
+  const cutShort = [...run(1, 'db', 'files', 'shop'), ...run(6, 'db')];
+  expect(newerBackups(complete, cutShort, { ids: [] })).toEqual([]);
+  expect(newerBackups(complete, cutShort, { ids: [], project: 'shop' })).toEqual([]);
+  expect(newerBackups(cutShort, complete, { ids: [] })).toEqual(complete);
+});
+
 describe('two projects with one name', () => {
   const directory = (at: number, lineage: string) =>
     backup('shop_data', at, { type: 'directory', project: 'shop', lineage });
