@@ -6,6 +6,7 @@ import { notificationKinds } from '../../../cluster/notifications/notification-k
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
+import { RECENT_MS } from '../../projects/front.js';
 import { changeBackupDefault, type OptionTexts, readBackupDefault } from '../defaults.js';
 import type { BackupDeps } from '../deps.js';
 import { type Backup, byTime } from '../format.js';
@@ -27,6 +28,7 @@ export interface SetupPlan {
   readonly backup: Backup | null;
   /** What it is, and its value. */
   readonly rows: readonly (readonly [string, string])[];
+  readonly notes: readonly string[];
 }
 
 const REPOSITORY_OPTION = backupOptions.backupRepository.name;
@@ -50,25 +52,67 @@ export async function describeSetup(ctx: Ctx, deps: BackupDeps, own: Repository)
   };
 }
 
-/** Takes the newest backup that the request allows. Changes nothing. */
+/** Takes the newest backup of another cluster that the request allows. Changes nothing. */
 export async function planSetup(ctx: Ctx, deps: BackupDeps, request: RestoreRequest): Promise<SetupPlan> {
   const { atMs = Infinity, ids } = request;
   const repository = await repositoryFor(ctx, deps, request);
-  const nothing = { repository: repository.name, backup: null, rows: [] };
+  const nothing = { repository: repository.name, backup: null, rows: [], notes: [] };
   try {
-    const backup = (await deps.restic.listAll(ctx, repository, ids))
+    const backups = (await deps.restic.listAll(ctx, repository, ids))
       .filter(({ incomplete, time, type }) => !incomplete && type !== 'directory' && Date.parse(time) <= atMs)
-      .toSorted(byTime)
-      .at(-1);
-    const lacking = backup && (await findLacking(ctx, deps, { repository: repository.name, backup }));
-    const rows = lacking ? rowsOf(lacking) : [];
-    return backup && rows.length > 0 ? { ...nothing, backup, rows } : nothing;
-  } catch (err) {
-    // The plan of the restore reports a repository or a description that cannot be read.
+      .toSorted(byTime);
+    const found = await findFormerSetup(ctx, deps, repository.name, backups);
+    const rows = found ? rowsOf(await findLacking(ctx, deps, found.setup)) : [];
+    if (found === null || rows.length === 0) return nothing;
+    const firstOwn = backups[backups.indexOf(found.backup) + 1];
+    if (firstOwn === undefined || Date.now() - Date.parse(firstOwn.time) <= RECENT_MS)
+      return { ...nothing, backup: found.backup, rows };
+    // By now, the user has probably removed what the cluster lacks.
+    const command = commandFor({ repository: repository.name, backup: found.backup });
+    return {
+      ...nothing,
+      notes: [`the former hosts had more set-up than these. To see it: ${command} --dry-run`],
+    };
+  } catch (reason) {
     ctx.signal.throwIfAborted();
-    ctx.log.warn({ err }, 'cannot read the set-up in the newest backup');
-    return nothing;
+    const note = `the set-up of the former hosts cannot be read: ${AppError.from(reason).message}. To take it from an earlier backup, add --at`;
+    return { ...nothing, notes: [plain(note)] };
   }
+}
+
+interface FormerSetup {
+  readonly backup: Backup;
+  readonly setup: Setup;
+}
+
+/**
+ * A backup follows each restore, so the newest ones may be of this cluster. Finds the last one before
+ * these by halving, because each description takes a start of restic.
+ */
+async function findFormerSetup(
+  ctx: Ctx,
+  deps: BackupDeps,
+  repository: string,
+  backups: readonly Backup[],
+  index = backups.length - 1,
+): Promise<FormerSetup | null> {
+  const backup = backups[index];
+  if (backup === undefined) return null;
+  const among = (some: readonly Backup[]) =>
+    findFormerSetup(ctx, deps, repository, some, Math.floor(some.length / 2));
+  const setup = await readSetup(ctx, deps, { repository, backup });
+  if (setup?.cluster === deps.clusterId) return among(backups.slice(0, index));
+  return (await among(backups.slice(index + 1))) ?? (setup ? { backup, setup } : null);
+}
+
+/** Undefined for a backup of an earlier version. */
+async function readSetup(
+  ctx: Ctx,
+  deps: BackupDeps,
+  { backup, repository }: ProjectFilesRequest,
+): Promise<Setup | undefined> {
+  const read = backup.type === 'project' ? readProjectDescription : readVolumeDescription;
+  return (await read(ctx, await openBackup(ctx, deps, repository, backup))).setup;
 }
 
 /** A part that fails holds up neither the others nor the data. Returns what the user should know. */
@@ -77,10 +121,12 @@ export async function restoreSetup(
   deps: BackupDeps,
   request: ProjectFilesRequest,
 ): Promise<string[]> {
-  const lacking = await findLacking(ctx, deps, request);
-  if (lacking === null) return [];
+  const setup = await readSetup(ctx, deps, request);
+  // What this cluster lacks of its own set-up, its user has removed.
+  if (setup === undefined || setup.cluster === deps.clusterId) return [];
+  const lacking = await findLacking(ctx, deps, setup);
   const notes: string[] = [];
-  const again = `docker openebs backup restore --all --repo ${request.repository} --at ${request.backup.id.slice(0, 8)}`;
+  const again = commandFor(request);
   const attempt = async (what: string, work: () => Promise<unknown>) => {
     try {
       await work();
@@ -101,7 +147,7 @@ export async function restoreSetup(
   // The user may have added a repository under another name than it had.
   const present = await deps.repositories.list(ctx);
   const nameOf = (id: string | undefined) => present.find((one) => one.id === id)?.name;
-  const { repositories: former } = lacking.setup;
+  const { repositories: former } = setup;
   const first = nameOf(former[0]?.id);
   if (isFresh && first !== undefined && first !== present[0]?.name)
     await service.update(ctx, first, {}, true);
@@ -119,6 +165,10 @@ export async function restoreSetup(
   return notes.map((note) => plain(note));
 }
 
+function commandFor({ backup, repository }: ProjectFilesRequest): string {
+  return `docker openebs backup restore --all --repo ${repository} --at ${backup.id.slice(0, 8)}`;
+}
+
 interface Lacking {
   readonly setup: Setup;
   readonly repositories: readonly NonNullable<Setup['repositories'][number]['access']>[];
@@ -126,15 +176,7 @@ interface Lacking {
   readonly defaults: OptionTexts | undefined;
 }
 
-/** Null for a backup of this cluster: what that lacks now, its user has removed. */
-async function findLacking(
-  ctx: Ctx,
-  deps: BackupDeps,
-  { backup, repository }: ProjectFilesRequest,
-): Promise<Lacking | null> {
-  const read = backup.type === 'project' ? readProjectDescription : readVolumeDescription;
-  const { setup } = await read(ctx, await openBackup(ctx, deps, repository, backup));
-  if (setup === undefined || setup.cluster === deps.clusterId) return null;
+async function findLacking(ctx: Ctx, deps: BackupDeps, setup: Setup): Promise<Lacking> {
   const [present, receivers] = [await deps.repositories.list(ctx), await deps.notifications.receivers(ctx)];
   const freeNameOf = (name: string) =>
     present.some((one) => one.name === name) ? `${name.slice(0, 56)}-former` : name;

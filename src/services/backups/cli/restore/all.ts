@@ -74,8 +74,9 @@ async function offerSetup(
   options: PlanOptions,
 ): Promise<RestoredSetup> {
   const { admin } = context;
-  const { backup, repository, rows } = await admin.post('/v1/restores/setup-plan', request, READ_TIMEOUT_MS);
-  if (backup === null) return { repository, notes: [] };
+  const plan = await admin.post('/v1/restores/setup-plan', request, READ_TIMEOUT_MS);
+  const { backup, repository, rows } = plan;
+  if (backup === null) return plan;
   printLines(context, table(['SET-UP OF THE FORMER HOSTS', 'VALUE'], rows));
   if (options.dryRun) return { repository, notes: [] };
   try {

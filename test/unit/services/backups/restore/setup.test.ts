@@ -74,6 +74,27 @@ it('brings only the data if root does not want the set-up', async () => {
   expect(await namesIn(cluster, 'volume')).toEqual(['db']);
 });
 
+it.each([
+  ['offers the set-up', 1, ['cloud', 'main'], 'SET-UP'],
+  ['only names the set-up a month', 720, ['main'], 'the former hosts had more set-up'],
+])('%s after the new cluster has made backups', async (_, hours, repositories, text) => {
+  const [cluster] = await afterLoss();
+  await cluster.openebs('backup restore db');
+  for (let count = 0; count < 2; count += 1) await cluster.openebs('backup create db --yes');
+  cluster.passHours(hours);
+  expect(await cluster.openebs('backup restore --all')).toContain(text);
+  expect(await namesIn(cluster, 'backup repo')).toEqual(repositories);
+});
+
+it('says that it cannot read the set-up', async () => {
+  const [cluster] = await afterLoss();
+  const readFile = vi.spyOn(cluster.restic, 'readFile');
+  readFile.mockRejectedValueOnce(new RepositoryError('failed', 'no answer'));
+  expect(await cluster.openebs('backup restore --all')).toContain(
+    'set-up of the former hosts cannot be read',
+  );
+});
+
 it('replaces no schedule that the new cluster has', async () => {
   const [cluster] = await afterLoss();
   await cluster.openebs('backup default backup=weekly:2');
