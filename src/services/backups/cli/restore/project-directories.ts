@@ -78,10 +78,13 @@ export async function planDirectories(
       (place.isShare ? notes : gaps).push(`${name} is not restored, because ${found}. ${byHand}`);
     else if (found.isElsewhere && place.isUnused && choices.filesIn !== undefined)
       notes.push(`${name} is not restored, because it is outside of the project's directory. ${byHand}`);
-    else if (found.hasFiles && isOwn) {
+    // A shell would stay in the empty directory that a restored one replaces.
+    else if (isOwn && (found.hasFiles || found.target === process.cwd())) {
       const { target } = found;
       if (!choices.all || (await lacksEntries(context, { repository, backup, target })))
         directories.push({ backup, place, target, replaces: false, isOwn, fillsIn: true, spared: [] });
+      else
+        notes.push(`${name} has files, and stays as it is. Its backup may have more further down. ${byHand}`);
     } else if (found.hasFiles && (choices.all || choices.files === 'keep' || place.kind === 'project files'))
       notes.push(
         `${name} has files, and stays as it is${place.kind === 'project files' ? '' : `. To replace them: docker openebs backup restore --project ${project.name}`}`,

@@ -153,12 +153,14 @@ function answer(path: string, input: object): object {
     case '/v1/project-restores/running':
       return { operation: null };
     case '/v1/restores/setup-plan':
-      return { repository: 'main', backup: null, rows: [] };
+      return { repository: 'main', backup: null, rows: [], notes: [] };
     case '/v1/restores/plan': {
       const origins = projects.map(({ name }) => ({ name, id: name, time: '2026-03-01T00:00:00Z' }));
       const plan = { repository: 'main', restores: [], present: [], notes: [], problems: [] };
       return { ...plan, projects: origins, directories: backups };
     }
+    case '/v1/backup-files':
+      return { entries: [{ path: 'file' }] };
     case '/v1/restores/project':
       return projects.find(({ name }) => name === (input as ProjectFilesRequest).backup.name)!;
     case '/v1/project-restores/check':
@@ -206,6 +208,23 @@ describe('the directory of a project', () => {
     write(`shop/${name}`, 'present');
     expect(await restore()).toMatchObject({ exitCode: exitCodes.ok });
     expect(tree()).toEqual({ ...files, 'shop/db/file': 'db', 'shop/compose.yaml': 'saved' });
+  });
+
+  it('stays the same one if the user is in it, although it is empty', async () => {
+    const shop = join(top, 'shop');
+    fs.mkdirSync(shop);
+    await using opened = await fs.promises.open(shop);
+    const cwd = vi.spyOn(process, 'cwd').mockReturnValue(shop);
+    await restore().finally(() => {
+      cwd.mockRestore();
+    });
+    expect(fs.readdirSync(`/proc/self/fd/${String(opened.fd)}`)).toEqual(['compose.yaml', 'db', 'file']);
+  });
+
+  it('is named if --all leaves it alone', async () => {
+    write('shop/file', 'present');
+    const { notes } = await restore({ all: true });
+    expect(notes).toContainEqual(expect.stringMatching(/shop has files, .* backup restore own --to/));
   });
 });
 
