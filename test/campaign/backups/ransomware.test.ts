@@ -148,7 +148,7 @@ it('brings a project back after root has attacked its backups', { timeout: 1_200
     },
     { timeoutMs: LONG_WAIT_MS, everyMs: 2000 },
   );
-  expect(real.map(({ type }) => type)).toEqual(['volume', 'directory', 'project']);
+  expect(real.map(({ type }) => type)).toEqual(['volume', 'directory', 'directory', 'project']);
   await expectRefusalIsShown(shop, login);
 
   const breakIn = await vault.run("date '+%F %T.%N'");

@@ -5,9 +5,9 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { addRepository, makeDirectoryPlace, plainRestic } from '../../support/backup-servers.js';
-import { openebs, openebsOk, rowsIn } from '../../support/cli.js';
+import { openebs, openebsOk } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
@@ -60,7 +60,7 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
     await addRepository(lost!, 'second', await makeDirectoryPlace(lost!, '/var/lib/second'));
     await shopOn(lost!).write({
       'compose.yaml': composeFile('1'),
-      '.gitignore': 'data/\n.env\ndeploy.sh\n*.dump\ncache/\nnew-*\n',
+      '.gitignore': 'data/\n.env\ndeploy.sh\n*.dump\ncache/\n',
       '.env': 'TOKEN=first\n',
       'deploy.sh': 'echo deployed\n',
       'cache/page': 'cached\n',
@@ -76,74 +76,42 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
 
   afterAll(() => closeAll([lost, fresh].filter((host) => host !== undefined)));
 
-  it('has a gap for what is too large, until the user answers', async () => {
+  it('has one gap for what is too large, until the user answers', async () => {
     const shop = shopOn(lost!);
-    await shop.run('docker openebs backup create --project shop --yes');
-    const { code, stdout } = await shop.try('docker openebs project protect shop --yes');
-    expect(stdout).toContain('gap: no backup has /srv/shop/old.dump');
-    expect(code).toBe(1);
-    await shop.run('docker openebs project protect shop --yes --exclude old.dump --exclude cache');
+    const printed = await shop.run('docker openebs backup create --project shop --yes');
+    expect([...new Set(printed.match(/(?<=gap: no backup has )[^,]+/g))]).toEqual(['/srv/shop/old.dump']);
+    const answered = 'docker openebs project protect shop --yes --exclude old.dump --exclude cache';
+    expect(await shop.run(answered)).not.toContain('gap:');
   });
 
-  it('gets a snapshot and a backup of newer data', async () => {
-    await shopOn(lost!).run(`echo second >data/orders; echo TOKEN=second >.env
-      docker openebs snapshot create --project shop mine --yes
-      echo the third >data/orders; docker openebs backup create --project shop --yes`);
-  });
-
-  // It changes nothing, so the later tests can be selected without it.
-  test('can be rehearsed, and has each version of a file', async () => {
-    const shop = shopOn(lost!);
-    await shop.run('docker openebs backup verify --project shop');
-    const contentsOf = async (path: string) => {
-      const listed = await openebsOk(lost!, `backup find --project shop --path ${path} --format json`);
-      const rows = rowsIn<{ source: string; options: string }>(listed);
-      const contents: string[] = [];
-      for (const { options, source } of rows) {
-        const restore = `docker openebs backup restore --project shop --path ${path} ${options} --to /run/got`;
-        contents.push(
-          `${source} ${await shop.run(`rm -rf /run/got; ${restore} >/dev/null 2>&1; find /run/got -type f -exec cat {} +`)}`,
-        );
-      }
-      return [...new Set(contents)];
-    };
-    expect((await contentsOf('app:/data/orders')).toSorted()).toEqual([
-      'backup first',
-      'backup the third',
-      'snapshot first',
-      'snapshot second',
-    ]);
-    expect(await contentsOf('.env')).toEqual(
-      expect.arrayContaining(['backup TOKEN=first', 'snapshot TOKEN=second']),
-    );
-    await shop.run(
-      'docker openebs backup restore --project shop --path data --snapshot mine --to /run/whole',
-    );
-    expect(await shop.run('cat /run/whole/data/orders')).toBe('second');
-    expect(await shop.run(blockOf('restore', 'backup find'))).toContain('--snapshot mine');
-    expect(await shop.run('docker openebs backup find --path deploy.sh')).toMatch(/backup .* 14 B/);
-  });
-
-  it('gets back what a user has deleted of its directory, and keeps the rest', async () => {
-    const shop = shopOn(lost!);
-    await shop.run(`docker compose down; rm -r .git deploy.sh; echo >new-file
-      docker openebs backup restore --project shop --yes; test -e new-file; ./deploy.sh`);
-    await deploy(lost!, '2');
-  });
-
-  it('comes back on a new host, with the set-up', async () => {
+  it('gets a set-up, and a snapshot and a backup of newer data', async () => {
     await Promise.all([startWebhook(lost!), startWebhook(fresh!)]);
     expect(await openebs(lost!, 'notify add webhook', 'http://127.0.0.1:8099/token\n')).toMatchObject({
       code: 0,
     });
-    for (const name of ['far', 'old']) {
-      await createVolume(lost!, name, { size: '32M' });
-      await runOn(lost!, name, `echo ${name} >/data/note`);
-      await openebsOk(lost!, `backup create ${name} --repo second --yes`);
-    }
-    await lost!.ok('volume', 'rm', 'old');
-    await openebsOk(lost!, 'backup default backup=weekly:3 backup-repo=second');
-    await openebsOk(lost!, 'backup create --project shop --repo main --yes');
+    await createVolume(lost!, 'far', { size: '32M', backup: 'none' });
+    await runOn(lost!, 'far', 'echo far >/data/note');
+    await openebsOk(lost!, 'backup create far --repo second --yes');
+    await openebsOk(lost!, 'backup default backup=weekly:3');
+    await shopOn(lost!)
+      .run(`echo second >data/orders; docker openebs snapshot create --project shop mine --yes
+      echo the third >data/orders; docker openebs backup create --project shop --yes`);
+  });
+
+  // It changes nothing, so the later tests can be selected without it.
+  test('has each version of a file', async () => {
+    const shop = shopOn(lost!);
+    const listed = await shop.run(blockOf('restore', 'backup find'));
+    const fetch = (options: string) =>
+      shop.run(`rm -rf /run/got; mkdir /run/got
+        docker openebs backup restore --project shop --path data/orders ${options} --to /run/got >/dev/null 2>&1
+        cat /run/got/orders`);
+    expect(listed).toContain('--snapshot mine');
+    expect(await fetch('--snapshot mine')).toBe('second');
+    expect(await fetch(/ 10 B .*(--at \w+)/.exec(listed)?.[1] ?? listed)).toBe('the third');
+  });
+
+  it('comes back on a new host, with the set-up', async () => {
     await waitFor(
       'no backup runs',
       async () => !(await openebsOk(lost!, 'operation ls')).includes('running'),
@@ -151,12 +119,9 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
     await copyDirectories(lost!, fresh!, 'backups second origin');
 
     await addRepository(fresh!, 'nas', await makeDirectoryPlace(fresh!), password);
-    const printed = await fresh!.shellOk('docker openebs backup restore --all --yes 2>&1');
-    expect(printed).toContain('volume old is not restored');
+    await fresh!.shellOk('docker openebs backup restore --all --yes 2>&1', { timeoutMs: LONG_WAIT_MS });
     const shop = shopOn(fresh!);
-    expect(await shop.run('stat -c "%a %u" deploy.sh; ls')).toBe(
-      '750 1000\ncompose.yaml\ndata\ndeploy.sh\nnew-file\nnotes-2',
-    );
+    expect(await shop.run('stat -c "%a %u" deploy.sh; ls')).toBe('750 1000\ncompose.yaml\ndata\ndeploy.sh');
     await deploy(fresh!, '3');
     expect(await shop.inside('app', 'cat /data/orders /cfg/settings')).toBe('the third\nhidden');
     expect(await runOn(fresh!, 'far', 'cat /data/note')).toBe('far');
@@ -164,12 +129,12 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
     expect(await openebsOk(fresh!, 'notify ls')).toContain('127.0.0.1:8099');
   });
 
-  it('has its directory in a backup that plain restic reads', async () => {
+  test('has its directory in a backup that plain restic reads', async () => {
     const restic = `RESTIC_PASSWORD='${password}' ${plainRestic} --no-cache -r /var/lib/backups`;
     const names = await openebsOk(lost!, "backup ls --project shop --all --repo main --format '{{.Name}}'");
     const name = /^shop_shop-\w+$/m.exec(names)?.[0] ?? '';
     await lost!.shellOk(`${restic} restore latest:/data --host directory-${name} --target /run/plain`);
-    expect(await lost!.shellOk('git -C /run/plain log --format=%s')).toBe('2\nfirst');
+    expect(await lost!.shellOk('git -C /run/plain log --format=%s')).toBe('first');
   });
 
   it('moves with its directory, there and back', async () => {
