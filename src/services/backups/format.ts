@@ -106,6 +106,8 @@ const savedPlaceShape = placeShape.extend({
   isFile: z.boolean().optional(),
   /** It is a symbolic link. The backup of the directory around it has the link and its target. */
   isLink: z.boolean().optional(),
+  /** The project only reads it, and the backup of its git checkout has it. */
+  isInCheckout: z.boolean().optional(),
 });
 /** A place of a project at the time of its backup. */
 export type SavedPlace = z.infer<typeof savedPlaceShape>;

@@ -300,7 +300,8 @@ export class ProjectTracker {
 
     const scans = new Map<string, Scan>();
     if (options.scans || state.ownDirectories?.of !== directory) {
-      const facts = { deployment: definition.deployment, places };
+      const savedProjects = [name, ...this.protectedProjects().map((one) => one.name)];
+      const facts = { deployment: definition.deployment, places, savedProjects };
       const ownDirectories = await surveyOwnDirectories(
         ctx,
         this.#deps,

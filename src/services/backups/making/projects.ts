@@ -101,6 +101,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
   const { contents, files, images, source } = deployment;
   const saved = places.map((place): SavedPlace => {
     const type = scans.get(place.source)?.type;
+    if (place.kind === 'read-only' && isInCheckout(found, place)) return { ...place, isInCheckout: true };
     if (!isBackedUpInPlace(place)) return place;
     if (type === 'untrusted link' && isLinkInBackup(found, place.source))
       return { ...place, kind: 'no data', isLink: true };
@@ -141,7 +142,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
       ...(contents?.lacking ?? []).filter(({ isUntrusted }) => !isUntrusted),
     ],
     notes: [
-      ...places.flatMap((place) => noteOn(name, place)),
+      ...places.flatMap((place) => noteOn(found, place)),
       ...notesOnDefinition({ ...definition, deployment: { ...deployment, images: [] } }),
     ],
   };
@@ -202,10 +203,23 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
   };
 }
 
-function noteOn(project: string, place: Place): string[] {
-  const gap = gapOf(project, place);
+/** True if the backup of a surveyed directory has all of this path. */
+export function isInCheckout(
+  { places, scans }: Pick<Project, 'places' | 'scans'>,
+  { source }: Place,
+): boolean {
+  const touches = (other: string) => isWithin(source, other) || isWithin(other, source);
+  return places.filter(isBackedUpInPlace).some((outer) => {
+    const omitted = scans.get(outer.source)?.omitted?.map((one) => path.join(outer.source, one));
+    return isWithin(source, outer.source) && omitted?.some(touches) === false;
+  });
+}
+
+function noteOn(project: Project, place: Place): string[] {
+  const gap = gapOf(project.definition.project, place);
   if (gap) return [`gap: ${gap.what}`];
-  if (place.kind === 'read-only') return [`not kept: ${place.source}, which the project only reads`];
+  if (place.kind === 'read-only' && !isInCheckout(project, place))
+    return [`not kept: ${place.source}, which the project only reads`];
   return place.kind === 'borrowed volume'
     ? [`not kept: ${describePlace(place)}, which the project only reads or which belongs to another one`]
     : [];

@@ -114,7 +114,9 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
 
 function noteOnAbsent(place: SavedPlace): string[] {
   if (place.isLeftOut) return [`${describePlace(place)} was left out of the backup`];
-  return place.kind === 'read-only' ? [`the project reads ${place.source}, which is not in the backup`] : [];
+  return place.kind === 'read-only' && !place.isInCheckout
+    ? [`the project reads ${place.source}, which is not in the backup`]
+    : [];
 }
 
 /** Compose would give such a service a new, empty volume. */

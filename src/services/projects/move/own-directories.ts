@@ -6,7 +6,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { Definition } from '../model/definition.js';
 import type { Place } from '../model/place.js';
 import { dataPathOf, isInPlace } from '../places/own-directories.js';
-import { below, findOwnDirectories, HOME, surveyDirectory } from '../places/survey.js';
+import { below, findOwnDirectories, surveyDirectory } from '../places/survey.js';
 import type { DirectoryCopy } from '../sending/own-directories.js';
 import { loss, note, type PreflightFinding } from './findings.js';
 
@@ -29,19 +29,20 @@ export async function planOwnDirectories(
   const goesAlong = ({ isLeftOut, kind, mounts }: Place) =>
     kind === 'project files' && !isLeftOut && mounts.length === 0;
   const staying = places.filter((place) => !goesAlong(place));
+  const savedProjects = [project, ...deps.tracker.protectedProjects().map(({ name }) => name)];
   const plan: DirectoriesPlan = { findings: [], directoryCopies: [] };
   for (const directory of directories.filter((one) => !isInPlace(staying, one))) {
-    const { omitted, realPath, unsaved } = await surveyDirectory(
+    const { isHome, omitted, realPath, unsaved } = await surveyDirectory(
       ctx,
       deps,
-      { deployment, places },
+      { deployment, places, savedProjects },
       directory,
     );
     for (const { path: file, reason } of unsaved) {
       const text = plain(`${file} is not copied, because ${reason}`);
       const leaveOut = `docker openebs project protect ${project} --exclude ${forShell(plain(file))}`;
       plan.findings.push(
-        HOME.test(file) ? note(text) : loss(`${text}. Copy it yourself. To leave it out: ${leaveOut}`),
+        isHome ? note(text) : loss(`${text}. Copy it yourself. To leave it out: ${leaveOut}`),
       );
     }
     if (unsaved.some((one) => one.path === directory)) continue;

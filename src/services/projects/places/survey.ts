@@ -15,8 +15,6 @@ import {
   type PathRules,
   realPathOf,
 } from '../../../dataplane/user-files/open-path.js';
-import { composeSourceOf } from '../../../docker/compose-source.js';
-import { labelsOf } from '../../../docker/container-labels.js';
 import { hasCode } from '../../../errors.js';
 import { unlessMissing } from '../../../lib/files.js';
 import { isWithin } from '../../../lib/paths.js';
@@ -25,6 +23,8 @@ import type { Deployment } from '../model/deployment.js';
 import type { Place } from '../model/place.js';
 import type { OwnDirectories } from '../model/state.js';
 import { findUserDisks } from './disks.js';
+import { USUAL_HOME, whyHome } from './homes.js';
+import { findForeignPaths, type ForeignPath } from './neighbours.js';
 import { dataPathOf, isInPlace } from './own-directories.js';
 import { hasNoData } from './places.js';
 import { MAX_FILES, type Scan } from './scan.js';
@@ -40,6 +40,7 @@ export interface Survey extends TreeSize {
   readonly omitted: readonly string[];
   /** It has the directory itself if nothing of that is saved. */
   readonly unsaved: readonly Unsaved[];
+  readonly isHome?: boolean;
 }
 
 /** Nobody has asked for a backup of these files, so they must not fill a repository. */
@@ -47,32 +48,38 @@ const LIMIT: TreeSize = { bytes: 2 ** 30, files: MAX_FILES };
 const TOO_LARGE = 'the directory of a project is saved only up to 1 GiB and 50,000 files';
 /** With more gaps than these in a directory, the user must decide about all of it. */
 const MAX_LARGE_BRANCHES = 10;
-/** These have keys, mail and browser profiles, which must not leave the host unless root says so. */
-export const HOME = /^\/(root|home|home\/[^/]+)$/;
 
 export interface SurveyedProject {
   readonly deployment: Deployment;
   readonly places: readonly Place[];
+  /** The names of this project, and of the protected ones of its host. */
+  readonly savedProjects: readonly string[];
 }
 
 /**
  * Returns the new state of a project's directories.
- * @param scans gets one for each of them. Without it, nothing is measured
+ * @param scans gets one for each of them. Without it, nothing is measured, and the result is undefined while
+ *   the disk does not answer: a snapshot or a standby does not need these files
  */
 export async function surveyOwnDirectories(
   ctx: Ctx,
   core: Core,
-  { deployment, places }: SurveyedProject,
+  project: SurveyedProject,
   scans?: Map<string, Scan>,
-): Promise<OwnDirectories> {
+): Promise<OwnDirectories | undefined> {
+  const { deployment, places } = project;
   const used = places.filter(({ isUnused }) => !isUnused);
-  const found = await findOwnDirectories(ctx, core, deployment);
+  const found = await findOwnDirectories(ctx, core, deployment).catch((reason: unknown) => {
+    if (scans === undefined && hasCode(reason, 'unavailable')) return null;
+    throw reason;
+  });
+  if (found === null) return undefined;
   const own = found.filter((one) => !isInPlace(used, one));
   const state: OwnDirectories = { of: deployment.source.directory, paths: [], unsaved: [] };
   const answered = places.filter(({ isLeftOut, isUnused }) => isUnused && isLeftOut).map(({ key }) => key);
   for (const directory of own) {
     const measures = scans !== undefined && !answered.includes(directory);
-    const survey = measures ? await surveyDirectory(ctx, core, { deployment, places }, directory) : null;
+    const survey = measures ? await surveyDirectory(ctx, core, project, directory) : null;
     const unsaved = survey?.unsaved ?? refusalOf(directory);
     state.unsaved.push(...unsaved);
     if (unsaved.some((one) => one.path === directory)) continue;
@@ -90,7 +97,7 @@ function scanOf({ bytes, files, omitted }: Survey): Scan {
 export async function findUnusedPlaces(
   ctx: Ctx,
   { userDisk }: Core,
-  { deployment: { source }, places }: SurveyedProject,
+  { deployment: { source }, places }: Omit<SurveyedProject, 'savedProjects'>,
   typed: readonly string[],
 ): Promise<Place[]> {
   const found: Place[] = [];
@@ -134,10 +141,11 @@ export async function findOwnDirectories(
 
 async function findCheckout(directory: string, rules: PathRules): Promise<string | null> {
   const real = await realPathOf(directory, rules);
-  for (let top = directory; !hasNoData(top) && !HOME.test(top); top = path.dirname(top)) {
+  for (let top = directory; !hasNoData(top) && !USUAL_HOME.test(top); top = path.dirname(top)) {
     const realTop = await realPathOf(top, rules);
     // Behind a link, the project is no part of what is above that link.
     if (path.join(realTop, path.relative(top, directory)) !== real) break;
+    if ((await whyHome(realTop, path.join(rules.root, realTop))) !== null) break;
     // That of a submodule is a file, which names a directory in the checkout above.
     if ((await unlessMissing(lstat(path.join(rules.root, realTop, '.git'))))?.isDirectory()) return top;
   }
@@ -155,20 +163,25 @@ export async function surveyDirectory(
   directory: string,
 ): Promise<Survey> {
   const nothing = { path: directory, realPath: directory, bytes: 0, files: 0, omitted: [] };
-  if (HOME.test(directory)) return { ...nothing, unsaved: refusalOf(directory) };
-  const foreign = await findForeignPaths(ctx, core, project.deployment);
-  const own = [
-    project.deployment.source.directory,
-    ...project.places.flatMap((one) => dataPathOf(one) ?? []),
-  ];
+  if (USUAL_HOME.test(directory)) return { ...nothing, isHome: true, unsaved: refusalOf(directory) };
+  const ownDirectory = project.deployment.source.directory;
+  const foreign = await findForeignPaths(ctx, core, ownDirectory, project.savedProjects);
+  const own = [ownDirectory, ...project.places.flatMap((one) => dataPathOf(one) ?? [])];
   const mountpoints = await findUserDisks(core);
   try {
     return await core.userDisk.access(ctx, 'read', directory, async (rules, advance) => {
       await using opened = await openPath(directory, { ...rules, followsInside: false });
       const { found, realPath } = opened;
       if (!found?.stats.isDirectory()) return { ...nothing, unsaved: refusal(directory, 'it is gone') };
-      if (HOME.test(realPath)) return { ...nothing, unsaved: refusalOf(directory, realPath) };
-      const ofOthers = [...below(directory, [...own, ...foreign]), ...below(realPath, foreign)];
+      const home = await whyHome(realPath, pathIn(found.handle));
+      if (home !== null) return { ...nothing, isHome: true, unsaved: refusal(directory, home) };
+      const inside = [
+        ...below(directory, own).map((name) => ({ path: name })),
+        ...[directory, realPath].flatMap((top) =>
+          foreign.flatMap((one) => below(top, [one.path]).map((name) => ({ ...one, path: name }))),
+        ),
+      ];
+      const ofOthers = inside.map((one) => one.path);
       const disks = outermost(below(realPath, mountpoints)).filter(
         (disk) => !ofOthers.some((one) => isWithin(disk, one)),
       );
@@ -179,6 +192,8 @@ export async function surveyDirectory(
       const unsaved = [
         ...disks.flatMap((name) => refusal(path.join(directory, name), 'it is another disk')),
         ...large.flatMap((name) => refusal(path.join(directory, name), TOO_LARGE)),
+        // A checkout is expected to have other projects.
+        ...(directory === ownDirectory ? await findUnprotected(core, directory, inside) : []),
       ];
       return { ...rest, path: directory, realPath, omitted: [...skipped, ...large], unsaved };
     });
@@ -186,6 +201,22 @@ export async function surveyDirectory(
     if (!hasCode(reason, 'conflict')) throw reason;
     return { ...nothing, unsaved: refusal(directory, reason.message) };
   }
+}
+
+/** @param inside relative to the directory */
+async function findUnprotected(
+  { userDisk }: Core,
+  directory: string,
+  inside: readonly ForeignPath[],
+): Promise<Unsaved[]> {
+  const unsaved: Unsaved[] = [];
+  for (const name of outermost(inside.map((one) => one.path))) {
+    const projects = inside.filter((one) => one.path === name).map(({ unprotected }) => unprotected);
+    const file = path.join(directory, name);
+    if (projects.includes(undefined) || (await userDisk.isMissing(file))) continue;
+    unsaved.push(...refusal(file, `project ${projects[0] ?? ''} uses it, and is not protected`));
+  }
+  return unsaved;
 }
 
 /** A restore and a move write at these paths, or into these directories. */
@@ -213,22 +244,6 @@ async function findLinks(
   return links;
 }
 
-/** The data and the secrets of other projects belong into their own backups. */
-async function findForeignPaths(ctx: Ctx, core: Core, { source }: Deployment): Promise<string[]> {
-  const { config, engine, pathMounts, paths } = core;
-  const ofProjects = (await engine.list(ctx, 'containers')).flatMap((container) => {
-    const { directory } = composeSourceOf(labelsOf(container));
-    const written = container.Mounts.filter(({ RW, Type }) => Type === 'bind' && RW);
-    return directory === '' ? [] : [directory, ...written.map(({ Source }) => Source)];
-  });
-  return [
-    ...ofProjects.filter((one) => !isWithin(source.directory, one)),
-    ...pathMounts.all().map((one) => one.path),
-    paths.state,
-    config.dataDirectory ?? paths.state,
-  ];
-}
-
 /** Takes the largest branches out, until the rest is within the limit. */
 function splitBySize(branches: readonly Branch[]): { readonly large: string[]; readonly rest: TreeSize } {
   const shareOf = ({ bytes, files }: TreeSize) => Math.max(bytes / LIMIT.bytes, files / LIMIT.files);
@@ -253,8 +268,8 @@ function outermost(paths: readonly string[]): string[] {
   return [...new Set(paths)].filter((one) => !paths.some((other) => one.startsWith(`${other}/`)));
 }
 
-function refusalOf(directory: string, realPath = directory): Unsaved[] {
-  return HOME.test(realPath) ? refusal(directory, 'it is a home directory') : [];
+function refusalOf(directory: string): Unsaved[] {
+  return USUAL_HOME.test(directory) ? refusal(directory, 'it is a home directory') : [];
 }
 
 function refusal(file: string, reason: string): Unsaved[] {

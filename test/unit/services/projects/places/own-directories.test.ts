@@ -7,6 +7,8 @@ import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { merge } from '../../../../../src/dataplane/user-files/merge.js';
 import { openDirectory } from '../../../../../src/dataplane/user-files/saved-files.js';
 import { unpackTree } from '../../../../../src/dataplane/user-files/tree-stream.js';
+import { AppError } from '../../../../../src/errors.js';
+import { isInCheckout } from '../../../../../src/services/backups/making/projects.js';
 import type { Core } from '../../../../../src/services/core.js';
 import type { Deployment } from '../../../../../src/services/projects/model/deployment.js';
 import type { Place } from '../../../../../src/services/projects/model/place.js';
@@ -74,11 +76,17 @@ describe('a survey', () => {
   const placeAt = (source: string, fields: Partial<Place> = {}) =>
     ({ kind: 'directory', source, key: source, mounts: [], isLeftOut: false, ...fields }) as Place;
 
-  async function survey(directory: string, places: Place[] = [], host = hostAt(top)) {
+  async function survey(directory: string, places: Place[] = [], host = hostAt(top), saved: string[] = []) {
     const files = [{ path: `${directory}/compose.yaml`, copy: {} }];
     const deployment = { source: { directory }, files } as unknown as Deployment;
     const scans = new Map<string, Scan>();
-    const { paths, unsaved } = await surveyOwnDirectories(ctx, host, { deployment, places }, scans);
+    const state = await surveyOwnDirectories(
+      ctx,
+      host,
+      { deployment, places, savedProjects: ['shop', ...saved] },
+      scans,
+    );
+    const { paths, unsaved } = state!;
     const omitted = Object.fromEntries([...scans].map(([path, scan]) => [path, scan.omitted]));
     return { paths, unsaved: unsaved.map(({ path }) => path), omitted };
   }
@@ -138,6 +146,41 @@ describe('a survey', () => {
     expect(await survey('/home/ada')).toMatchObject({ paths: [], unsaved: ['/home/ada'] });
   });
 
+  it.each(['var/home/core', 'var/lib/jenkins', 'home/DOMAIN/ada'])('knows the home /%s', async (home) => {
+    write({ [`${home}/.git/HEAD`]: '', [`${home}/.ssh/id_ed25519`]: '', [`${home}/shop/run.sh`]: '' });
+    expect((await survey(`/${home}/shop`)).paths).toEqual([`/${home}/shop`]);
+    expect(await survey(`/${home}`)).toMatchObject({ paths: [], unsaved: [`/${home}`] });
+  });
+
+  it('reports what another project uses in its directory, unless a backup has that', async () => {
+    write({ 'srv/shop/tools/run.sh': '', 'srv/shop/blog/.env': '', 'srv/shop/site/page': '' });
+    const others = ['tools', 'blog', 'site', 'gone'].map((name) => [name, `/srv/shop/${name}`] as const);
+    const host = hostAt(top, { shop: '/srv/shop', ...Object.fromEntries(others) });
+    expect(await survey('/srv/shop', [placeAt('/srv/shop/site')], host, ['blog'])).toEqual({
+      paths: ['/srv/shop'],
+      unsaved: ['/srv/shop/tools'],
+      omitted: { '/srv/shop': ['site', 'tools', 'blog', 'gone'] },
+    });
+  });
+
+  it('tells which read-only paths the backup of the checkout has', () => {
+    const project = {
+      places: [placeAt('/srv/all', { kind: 'project files' })],
+      scans: new Map([['/srv/all', stub<Scan>({ omitted: ['blog', 'media/films'] })]]),
+    };
+    const paths = ['/srv/all/certs', '/srv/all/blog/certs', '/srv/all/media', '/srv/other'];
+    expect(paths.filter((one) => isInCheckout(project, placeAt(one)))).toEqual(['/srv/all/certs']);
+  });
+
+  it('fails for a disk that hangs only if a backup needs it', async () => {
+    const host = hostAt(top);
+    host.userDisk.kindOf = () => Promise.reject(new AppError('unavailable', 'it hangs'));
+    const deployment = { source: { directory: '/srv/shop' }, files: [{ path: '/srv/shop/.env', copy: {} }] };
+    const project = { deployment: deployment as never, places: [], savedProjects: [] };
+    expect(await surveyOwnDirectories(ctx, host, project)).toBeUndefined();
+    await expect(surveyOwnDirectories(ctx, host, project, new Map())).rejects.toThrow('it hangs');
+  });
+
   it('adds nothing if a build or a container uses the whole directory', async () => {
     write({ 'srv/shop/Dockerfile': '' });
     expect((await survey('/srv/shop', [placeAt('/srv/shop', { kind: 'project files' })])).paths).toEqual([]);
@@ -146,7 +189,10 @@ describe('a survey', () => {
   it('lets a move send build contexts, but nothing that containers mount', async () => {
     write({ 'srv/shop/app/Dockerfile': '', 'srv/shop/app/cache/page': '', 'srv/shop/dump.sql': 2 * GIB });
     const places = [placeAt('/srv/shop/app', { kind: 'project files' }), placeAt('/srv/shop/app/cache')];
-    const deps = { ...hostAt(top), tracker: { placesOf: () => Promise.resolve(places) } };
+    const deps = {
+      ...hostAt(top),
+      tracker: { placesOf: () => Promise.resolve(places), protectedProjects: () => [] },
+    };
     const deployment = { source: { directory: '/srv/shop' }, files: [{ path: '/srv/shop/.env', copy: {} }] };
     const plan = await planOwnDirectories(ctx, deps as never, { project: 'shop', deployment } as never, true);
     expect(plan.directoryCopies).toMatchObject([{ path: '/srv/shop', omitted: ['dump.sql', 'app/cache'] }]);
