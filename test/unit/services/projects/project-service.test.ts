@@ -791,17 +791,19 @@ describe('the files of a rollback', () => {
   });
 });
 
-it.each([
-  [false, 1],
-  [true, 0],
-])('a rollback with keepData %s gives up the backups since then %i times', async (keepData, times) => {
-  await succeeded(beginSnapshot('good'));
-  await update();
-  const noteRollback = vi.spyOn(shop.service.deps.tracker, 'noteRollback');
-  const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second), keepData };
-  await succeeded(shop.service.rollbacks.begin(ctx, request));
-  expect(noteRollback).toHaveBeenCalledTimes(times);
-});
+it.each([false, true])(
+  'a rollback gives up the backups since its snapshot unless keepData: %s',
+  async (keepData) => {
+    const { snapshot } = await succeeded(beginSnapshot('good'));
+    await update();
+    const beganAt = new Date().toISOString();
+    const noteRollback = vi.spyOn(shop.service.deps.tracker, 'noteRollback');
+    const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second), keepData };
+    await succeeded(shop.service.rollbacks.begin(ctx, request));
+    const isExpected = (since: string) => (keepData ? since >= beganAt : since === snapshot.createdAt);
+    expect(noteRollback.mock.calls.map(([, , since]) => isExpected(since))).toEqual([true]);
+  },
+);
 
 describe('a snapshot', () => {
   it('names what it cannot keep, and files that do not describe the containers', async () => {
