@@ -13,6 +13,12 @@ export interface CarriedKind {
   identify?(stored: Stored): string | undefined;
   /** Refuses a join if both sides have different settings with this name. Without it, the cluster's stays. */
   conflict?(name: string): string;
+  /**
+   * Refuses a join for another reason than a name. Returns it with its remedy, or null.
+   * @param brought the key of each setting of the joining host -> its `identityOf`
+   * @param present the records of the cluster, of all kinds
+   */
+  objection?(brought: ReadonlyMap<string, string>, present: readonly Stored[]): string | null;
   /** Tells the user what changes if both sides have settings of this kind, and they differ. */
   readonly note?: string;
   /** Returns the value to write, beside those of this kind that the cluster has. */

@@ -91,10 +91,11 @@ export function reviewJoin(
 ): JoinReview {
   const conflicts = brought.volumes.flatMap((volume) => conflictOf(volume, node, cluster) ?? []);
   const notes: string[] = [];
+  const identities = new Map(brought.settings.map(({ identity, key }) => [key, identity]));
   for (const kind of kinds) {
-    const own = new Map(
-      brought.settings.filter((one) => isOfKind(one, kind)).map((one) => [one.key, one.identity]),
-    );
+    const objection = kind.objection?.(identities, cluster.entries);
+    if (objection) conflicts.push(objection);
+    const own = new Map([...identities].filter(([key]) => isOfKind({ key }, kind)));
     const differing = cluster.entries.filter(
       (entry) => isOfKind(entry, kind) && own.get(entry.key) !== identityOf(entry, kind),
     );

@@ -1,6 +1,7 @@
 /** The records of backups that a host carries along when it joins or leaves a cluster. */
+import { identityOf, type StoredRecord } from '../../cluster/carrying/selection.js';
 import type { CarriedKind } from '../../cluster/extension.js';
-import { backupKeys } from './records.js';
+import { backupDefaultRecord, backupKeys } from './records.js';
 import { repositoryRecord } from './repositories/repository-record.js';
 
 const repositories: CarriedKind = {
@@ -18,9 +19,37 @@ const repositories: CarriedKind = {
   },
 };
 
+/** Stands for the record of a side that has set no default. */
+const NO_DEFAULT: StoredRecord = { key: backupKeys.backupDefault, value: '' };
+
+/** Returns the arguments with which `backup default` makes this default. */
+function argumentsOf(stored: StoredRecord): string {
+  const {
+    backupRepository = '',
+    backupSchedule = '',
+    backupVerification = '',
+  } = backupDefaultRecord.decodeOrNull(stored) ?? {};
+  return `backup=${backupSchedule || 'default'} backup-repo=${backupRepository} backup-verify=${backupVerification || 'default'}`;
+}
+
 const defaultSchedule: CarriedKind = {
   key: backupKeys.backupDefault,
-  identify: ({ value }) => value,
+  identify: argumentsOf,
+  // Only one default remains, and the next run would expire the backups that only the other one has kept.
+  objection(brought, present) {
+    const ofCluster = present.find(({ key }) => key === this.key);
+    const staying = ofCluster ?? NO_DEFAULT;
+    if ((brought.get(this.key) ?? identityOf(NO_DEFAULT, this)) === identityOf(staying, this)) return null;
+    const keysOfChangingSide = ofCluster ? [...brought.keys()] : present.map(({ key }) => key);
+    if (!keysOfChangingSide.some((key) => key.startsWith(backupKeys.repositories))) return null;
+    const repository = backupDefaultRecord.decodeOrNull(staying)?.backupRepository;
+    return (
+      'the cluster has another default for backups, and a shorter schedule deletes backups. On the joining host, ' +
+      'give the volumes and projects that must keep their schedule their own "-o backup=SCHEDULE". ' +
+      `Then ${repository ? `add repository ${repository} of the cluster there, and ` : ''}run "docker openebs backup default ${argumentsOf(staying)}". ` +
+      'Or give the cluster the default of that host'
+    );
+  },
   note: 'the default schedule of the cluster replaces that of this host for backups: "docker openebs backup default"',
 };
 
