@@ -131,8 +131,9 @@ async function chooseLastBackups(
   const backups = withoutForeignProjects(await restic.list(ctx, repository), project, state?.lineage).filter(
     ({ lineage, type }) => state === null || type !== 'directory' || lineage === state.lineage,
   );
+  const presentProject = state === null ? undefined : { lineage: state.lineage, source: state.id };
   return chooseBackups(
-    { repository: repository.name, backups, nowMs: Date.now(), presentOf },
+    { repository: repository.name, backups, nowMs: Date.now(), presentOf, presentProject },
     { project, ids: [], ...point },
   );
 }

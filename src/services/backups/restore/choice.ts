@@ -33,6 +33,8 @@ export interface BackupInventory {
   readonly nowMs: number;
   /** Returns the volume that has this name now. */
   readonly presentOf: (volume: string) => BackupOrigin | undefined;
+  /** The selected project, if this host has it. It is the origin of its directories. */
+  readonly presentProject?: BackupOrigin | undefined;
 }
 
 /** Tells volumes with one name apart. */
@@ -65,7 +67,8 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     // `project protect` and `unprotect` change the kind of a volume, and leave its name.
     const { type } = all.findLast(isNamed) ?? all.at(-1) ?? {};
     const backups = all.filter((one) => one.type === type);
-    const newest = newestUnlessAmbiguous(backups, inventory.presentOf(name));
+    const present = type === 'directory' ? inventory.presentProject : inventory.presentOf(name);
+    const newest = newestUnlessAmbiguous(backups, present);
     const chosen = backups.findLast(isNamed) ?? (newest && bestOf(newest, backups, defects));
     if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
     else (type === 'volume' ? volumes : directories).push(chosen);
@@ -300,7 +303,7 @@ function byName(backups: readonly Backup[], ...types: Backup['type'][]): Map<str
  *   after a data loss.
  * - The present volume belongs to another lineage that has backups. The newest backup may then be from
  *   another cluster.
- * - The newest backup may be of a test copy.
+ * - The newest backup may be of a test copy, or of an original whose lost host has returned.
  */
 function newestUnlessAmbiguous(
   backups: readonly Backup[],
@@ -311,7 +314,7 @@ function newestUnlessAmbiguous(
   const series = backups.filter(({ lineage }) => lineage === newest.lineage);
   const isOfOtherSeries =
     present?.lineage !== newest.lineage && backups.some(({ lineage }) => lineage === present?.lineage);
-  return isOfOtherSeries || mayBeOfTestCopy(newest, series, present) ? undefined : newest;
+  return isOfOtherSeries || hasRival(newest, series, present) ? undefined : newest;
 }
 
 /** A single volume has all of its files, whatever else has failed in its run. */
@@ -332,19 +335,16 @@ function bestOf(newest: Backup, backups: readonly Backup[], defects: Defects): B
   );
 }
 
-/** A restored volume may be only a test copy if its original still exists, or has made backups since. */
-function mayBeOfTestCopy(
-  newest: Backup,
-  series: readonly Backup[],
-  present: BackupOrigin | undefined,
-): boolean {
-  const { lineage, source = lineage } = newest;
-  if (source === lineage || source === present?.source) return false;
-  const first = series.findIndex((one) => one.source === source);
-  return series.some(
-    (one, index) =>
-      one.source !== source && (index > first || (present && originOf(one) === originOf(present))),
-  );
+/**
+ * True if another volume of the series still exists, or has made backups since this one began. Backups do not
+ * tell which of the two is in use: a restored volume may be a test copy, and its original may be outdated.
+ */
+function hasRival(newest: Backup, series: readonly Backup[], present: BackupOrigin | undefined): boolean {
+  const [own, presentOrigin] = [originOf(newest), present && originOf(present)];
+  if (own === presentOrigin) return false;
+  const origins = series.map(originOf);
+  const first = origins.indexOf(own);
+  return origins.some((one, index) => one !== own && (index > first || one === presentOrigin));
 }
 
 function originOf({ lineage, source = lineage }: BackupOrigin): string {
@@ -409,7 +409,7 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
         `  --at ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${count(fileCount, 'file')}`,
     );
   return [
-    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty or a test copy. ` +
+    `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty, outdated or a test copy. ` +
       'Repeat the command with an earlier --at, or with the last backup of the one that you mean:',
     ...lines,
   ].join('\n');

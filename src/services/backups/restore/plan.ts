@@ -103,7 +103,8 @@ export async function chooseCurrentBackups(
     const volume = records.readableVolume(name);
     return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
   };
-  const inventory = { repository: repository.name, backups, nowMs: Date.now(), presentOf };
+  const presentProject = state === null ? undefined : { lineage: state.lineage, source: state.id };
+  const inventory = { repository: repository.name, backups, nowMs: Date.now(), presentOf, presentProject };
   const chosen = chooseBackups(inventory, { ...request, ids });
   return {
     volumes: chosen.volumes.filter(isCurrent),

@@ -101,8 +101,35 @@ describe('a volume that was restored elsewhere', () => {
   it('takes the place of an original that has ended, and does not hide one that is newer', () => {
     const notes = [expect.stringContaining('another volume called db')];
     expect(choose([original(1), copy(2)], { volume: 'db' })).toMatchObject({ hours: [2], notes });
-    expect(choose([original(1), copy(2), original(3)], { volume: 'db' }).hours).toEqual([3]);
+    expect(choose([original(1), copy(2), original(3)], { volume: 'db' }, 'first').hours).toEqual([3]);
+    expect(choose([copy(2), original(3)], { volume: 'db' }).hours).toEqual([3]);
   });
+
+  it('is one volume with its backups from before these named their source', () => {
+    expect(choose([original(1), backup('db', 2), original(3)], { volume: 'db' }).hours).toEqual([3]);
+  });
+
+  it.each(['volume', 'directory'] as const)(
+    'is not hidden by the old %s of a host that has returned',
+    (type) => {
+      const all = [original(1), copy(2), original(3)].map((one) => ({ ...one, type, project: 'shop' }));
+      const chosenOn = (source: string | undefined, ids: string[] = []) => {
+        const present = source === undefined ? undefined : { lineage: 'first', source };
+        const here =
+          type === 'volume'
+            ? { presentOf: () => present }
+            : { presentOf: () => undefined, presentProject: present };
+        const inventory = { repository: 'main', backups: all, nowMs: hour(12), ...here };
+        const { directories, volumes } = chooseBackups(inventory, { project: 'shop', ids });
+        return [...volumes, ...directories].map(({ source }) => source);
+      };
+      for (const source of ['copy', undefined]) {
+        expect(() => chosenOn(source)).toThrow(/outdated.*\n.*--at 03a.*\n.*--at 02aaaaaa/);
+        expect(chosenOn(source, ['02aaaaaa'])).toEqual(['copy']);
+      }
+      expect(chosenOn('first')).toEqual(['first']);
+    },
+  );
 });
 
 describe('a project', () => {
