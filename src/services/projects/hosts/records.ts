@@ -84,14 +84,14 @@ export function copiesOf(record: ProjectRecord, all: readonly ProjectRecord[]): 
 /**
  * Returns the copy of this project whose host uses its volumes, or has used them last. Undefined if that is
  * this one. So a project has one host, and a stray copy elsewhere takes nothing over. Without volumes, it is
- * the copy that has adopted the project last.
+ * the copy that has adopted or restored the project last.
  */
 export function ownerOf(
   records: VolumeRecords,
   record: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
-  if (!mountsVolume(record)) return lastAdopterOf(record, all);
+  if (!mountsVolume(record)) return lastAdopterOf(record, all) ?? restoredCopyOf(record, all);
   const volumes = volumesOf(record).flatMap((name) => records.readableVolume(name) ?? []);
   const using = volumes.flatMap((volume) => records.usedBy(volume) ?? []);
   const users = using.length > 0 ? using : volumes.map(({ lastUse }) => lastUse?.node);
@@ -114,6 +114,22 @@ function lastAdopterOf(
       ? (other.generation ?? 0) > generation
       : other.hasContainers && (other.generation ?? 0) >= generation;
   return newestOf(copies.filter(isLater));
+}
+
+/**
+ * A lost host that returns has outdated data, which must not become the newest backup. While it has
+ * containers, the other one may be only a test. A restore renews `since`.
+ */
+function restoredCopyOf(
+  { hasContainers, id, lineage, name, node, protection }: ProjectRecord,
+  all: readonly ProjectRecord[],
+): ProjectRecord | undefined {
+  if (hasContainers || protection === undefined) return undefined;
+  return all
+    .filter(
+      (other) => other.node !== node && other.name === name && other.lineage === lineage && other.id !== id,
+    )
+    .find((other) => (other.protection?.since ?? '') > protection.since);
 }
 
 /** Returns the copy that the project has reached last. */

@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { newestOf, ownerOf, type ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
 import type { Place } from '../../../../src/services/projects/model/place.js';
+import type { Protection } from '../../../../src/services/projects/model/state.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { stub } from '../../../support/stub.js';
 
@@ -36,4 +37,16 @@ it('is not the target of a move, if another host has taken over from its source'
 it('is not its own earlier record', () => {
   const record = recordOn('one', { hasContainers: false });
   expect(ownerOf(stub<VolumeRecords>({}), record, [recordOn('one')])).toBeUndefined();
+});
+
+it('is the one that has restored the project, once the returned host has removed its containers', () => {
+  const since = (day: string) => ({
+    protection: stub<Protection>({ since: `2026-12-${day}T00:00:00.000Z` }),
+  });
+  const [returned, restored] = [recordOn('one', since('01')), recordOn('two', { id: 'new', ...since('24') })];
+  const down = (record: ProjectRecord) => ({ ...record, hasContainers: false });
+  expect([hostOf(returned, restored), hostOf(restored, returned)]).toEqual(['one', 'two']);
+  expect([hostOf(down(returned), restored), hostOf(down(returned), down(restored))]).toEqual(['two', 'two']);
+  expect(hostOf(down(restored), returned)).toBe('two');
+  expect(hostOf(down(returned), { ...restored, lineage: 'new' })).toBe('one');
 });
