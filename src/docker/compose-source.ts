@@ -39,3 +39,9 @@ function startDirectory(directory: string, firstFile: string): string | null {
   const start = path.resolve(directory, way === '.' ? way : way.replace(/[^/]+/g, '..'));
   return !way.startsWith('..') && path.resolve(start, way) === path.resolve(directory) ? start : null;
 }
+
+/** The variables that each shell has, as far as the directory of the project shows them. */
+export function shellVariablesOf({ directory }: ComposeSource): ReadonlyMap<string, string> {
+  const [home] = /^\/(root|home\/[^/]+)(?=\/|$)/.exec(directory) ?? [];
+  return new Map([['PWD', directory], ...(home === undefined ? [] : [['HOME', home] as const])]);
+}

@@ -4,7 +4,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
-import type { ComposeSource } from '../../../docker/compose-source.js';
+import { type ComposeSource, shellVariablesOf } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
 import { type Deployment, type DeclaredMount, UNTRUSTED } from '../model/deployment.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
@@ -419,10 +419,4 @@ function withProjectName(variables: Variables, { project, source }: ReadRequest)
     .toLowerCase()
     .replaceAll(/[^a-z\d_-]|^[_-]+/g, '');
   return new Map([...variables, [PROJECT_NAME, project ?? variables.get(PROJECT_NAME) ?? ofDirectory]]);
-}
-
-/** The variables that each shell has, as far as the directory of the project shows them. */
-function shellVariablesOf({ directory }: ComposeSource): Variables {
-  const [home] = /^\/(root|home\/[^/]+)(?=\/|$)/.exec(directory) ?? [];
-  return new Map([['PWD', directory], ...(home === undefined ? [] : [['HOME', home] as const])]);
 }
