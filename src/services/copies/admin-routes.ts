@@ -2,13 +2,14 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
-import { isObject } from '../../lib/json.js';
+import { asObject, isObject } from '../../lib/json.js';
 import { parseProjectName } from '../projects/front.js';
 import type { Copies } from './copies.js';
 import type { CopyDeps } from './deps.js';
 import { copyIdShape as id } from './record.js';
 import { copyRequestShape } from './request.js';
 import { readOutcomes, readVersions } from './update-checks.js';
+import { findLostMounts, readPresent } from './update-hazards.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
@@ -51,6 +52,17 @@ export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
     post('/v1/copies/release', {
       input: z.strictObject({ id }),
       handle: (request) => copies.release(ctx, request.id),
+    }),
+    post('/v1/updates/present', {
+      input: z.strictObject({ project }),
+      handle: (request) => readPresent(ctx, deps, parseProjectName(request.project)),
+    }),
+    post('/v1/updates/lost-mounts', {
+      hasFiles: true,
+      input: z.strictObject({ project, next: z.custom<object>(isObject) }),
+      handle: async (request) => ({
+        lost: await findLostMounts(ctx, deps, parseProjectName(request.project), asObject(request.next)),
+      }),
     }),
     post('/v1/updates/versions', {
       input: z.strictObject({ project, references: z.array(z.string()).readonly() }),

@@ -68,7 +68,8 @@ export async function planCopy(ctx: Ctx, deps: CopyDeps, origin: Origin, site: S
   };
 }
 
-function rejectUnprotected({ project, unprotected }: Origin): void {
+/** @throws `conflict` */
+export function rejectUnprotected({ project, unprotected }: Origin): void {
   if (unprotected.length === 0) return;
   throw new AppError(
     'conflict',
@@ -123,7 +124,7 @@ function byTargetLength(one: SpecMount, other: SpecMount): number {
 }
 
 /** Includes those of `volumes_from`. */
-function allMountsOf({ spec }: SavedContainer, all: readonly SavedContainer[]): SpecMount[] {
+export function allMountsOf({ spec }: SavedContainer, all: readonly SavedContainer[]): SpecMount[] {
   const borrowed = (spec.HostConfig?.VolumesFrom ?? []).flatMap((text) => {
     const [key = '', mode] = text.split(':');
     const lender = all.find(({ id, name }) => [id, name].includes(key));

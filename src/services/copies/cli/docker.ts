@@ -1,8 +1,9 @@
 /** Runs the user's own `docker`, and other programs, for a command that holds a lease. */
-import { spawn } from 'node:child_process';
+import { spawn, type SpawnOptions } from 'node:child_process';
+import { homedir } from 'node:os';
 import path from 'node:path';
 import { exitCodes, Failure } from '../../../cli/command.js';
-import type { ComposeSource } from '../../../docker/compose-source.js';
+import { type ComposeSource, shellVariablesOf } from '../../../docker/compose-source.js';
 import { splitLines } from '../../../lib/text.js';
 import type { CopyRecord } from '../record.js';
 
@@ -21,9 +22,15 @@ export interface RunOptions {
 export const LAST_LINES = 20;
 const MAX_TAIL_LENGTH = 20_000;
 
-export function run(program: string, args: readonly string[], { signal }: RunOptions): Promise<Ran> {
+export function run(
+  program: string,
+  args: readonly string[],
+  { cwd, env, signal }: RunOptions & Pick<SpawnOptions, 'cwd' | 'env'>,
+): Promise<Ran> {
   return new Promise((resolve) => {
     const child = spawn(program, args, {
+      cwd,
+      env,
       signal,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
@@ -71,7 +78,18 @@ export function compose(
     ...source.files.map((file) => `--file=${file}`),
     ...source.envFiles.map((file) => `--env-file=${file}`),
   ];
-  return run('docker', ['compose', '--ansi=never', ...all, ...args], options);
+  return run('docker', ['compose', '--ansi=never', ...all, ...args], {
+    signal: options.signal,
+    cwd: source.directory,
+    env: environmentFor(source),
+  });
+}
+
+/** Under sudo or cron, `~/data` and `${PWD}/data` would mean other directories than in the user's `up`. */
+function environmentFor(source: ComposeSource): NodeJS.ProcessEnv {
+  // The logins, the context and the plugins of Docker stay those of the caller.
+  const DOCKER_CONFIG = path.resolve(process.env['DOCKER_CONFIG'] || path.join(homedir(), '.docker'));
+  return { ...process.env, DOCKER_CONFIG, ...Object.fromEntries(shellVariablesOf(source)) };
 }
 
 /** @throws Failure if there is no Compose 2 or newer */

@@ -22,7 +22,7 @@ export interface NextVersion extends Versions {
   readonly services: readonly Service[];
 }
 
-const SLOW_MS = 120_000;
+export const SLOW_MS = 120_000;
 
 /** @throws Failure if Compose cannot read the files */
 export async function readNextVersion(

@@ -25,6 +25,7 @@ import { bringUp } from './bring-up.js';
 import { confirmCost, openHere } from './clone.js';
 import { howToUse } from './describe.js';
 import { type Compose, requireCompose } from './docker.js';
+import { checkMounts, requireShellVariables } from './guards.js';
 import type { updatedProjectJson } from './json.js';
 import { type Lease, withLease } from './lease.js';
 import {
@@ -36,6 +37,7 @@ import {
   readNextVersion,
   readVersions,
   restoreTags,
+  SLOW_MS,
 } from './next-version.js';
 import { printVerdict, runTrial, type Trial, type TrialOptions } from './trial.js';
 import { chooseWayBack, offerRollback, takeSnapshot } from './way-back.js';
@@ -114,6 +116,7 @@ class Update {
         this.#changes.map(({ service, what }) => [service, what]),
       ),
     );
+    const warnings = await checkMounts(context, name, next, options);
     const consent = { question: `Update ${name}?`, outcome: `project ${name} is unchanged` };
     // A script learns before the trial that it lacks --yes.
     if (!options.dryRun && !context.input.isTerminal) await requireConsent(context, options, consent);
@@ -122,6 +125,7 @@ class Update {
     const trial = await runTrial(context, this.#lease, { ...options, project: name, next, maxHoldMs });
     this.#trial = trial;
     printVerdict(context, trial);
+    printLines(context, warnings);
     if (trial.failures.length > 0) {
       await this.#notify(
         false,
@@ -150,6 +154,8 @@ class Update {
   async #fetch(): Promise<NextVersion> {
     const [context, lease, project] = [this.#context, this.#lease, this.#project];
     await requireCompose(lease);
+    const present = await context.admin.post('/v1/updates/present', { project: project.name }, SLOW_MS);
+    requireShellVariables(project.name, present);
     const before = await readNextVersion(context, project, lease);
     if (this.#options.noPull) return before;
     lease.atEnd(async () => {

@@ -1,5 +1,6 @@
 /** Whole plugins in memory, with copies. No Compose runs. */
 import { vi } from 'vitest';
+import { composeSourceOf } from '../../../../src/docker/compose-source.js';
 import * as docker from '../../../../src/services/copies/cli/docker.js';
 import { plugin as copies } from '../../../../src/services/copies/plugin.js';
 import type { Core } from '../../../../src/services/core.js';
@@ -31,8 +32,12 @@ export function withCopyFakes(core: Core, disk: FakeDisk, engine: ComposeEngine)
   vi.spyOn(docker, 'requireCompose').mockResolvedValue();
   Object.assign(engine, { ownImageId: () => Promise.resolve('sha256:own') });
   const below = (top: string) => [...disk.files.keys()].filter((file) => file.startsWith(`${top}/`));
+  // The survey of the directory of a project needs a real disk.
+  const isOfProject = (file: string) =>
+    [...engine.containers.values()].some(({ spec }) => composeSourceOf(spec.Labels ?? {}).directory === file);
+  const isDirectory = (file: string) => below(file).length > 0 && !isOfProject(file);
   disk.kindOf = (_ctx, file) =>
-    Promise.resolve(disk.files.has(file) ? 'file' : below(file).length > 0 ? 'directory' : 'missing');
+    Promise.resolve(disk.files.has(file) ? 'file' : isDirectory(file) ? 'directory' : 'missing');
   disk.place = (_ctx, { items, realPath }) => {
     for (const { content, entry } of items.filter((item) => item.entry.type === 'file'))
       disk.files.set(realPath + entry.name.replace(/^[^/]+/, ''), content.toString());

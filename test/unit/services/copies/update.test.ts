@@ -1,17 +1,19 @@
 /** The decisions of `project update`, with a Compose that only answers. campaign/copies has the real one. */
-import { beforeEach, expect, it, vi } from 'vitest';
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { exitCodes, Failure } from '../../../../src/cli/command.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import * as bringing from '../../../../src/services/copies/cli/bring-up.js';
 import * as docker from '../../../../src/services/copies/cli/docker.js';
 import { expectationsOf, type NextVersion } from '../../../../src/services/copies/cli/next-version.js';
 import * as deployment from '../../../../src/services/projects/cli/deployment.js';
-import { protectShop } from '../../../fakes/compose-project.js';
+import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
+import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
 let cluster: CopyPlugins;
 let command: string[];
+let volumes: object[];
 /** The projects that were brought up, without the random end of their names. */
 let started: string[];
 /** Returns the failures of a start. */
@@ -21,12 +23,13 @@ beforeEach(async () => {
   cluster = await CopyPlugins.start();
   await protectShop(cluster);
   [command, started, onUp] = [['serve'], [], () => []];
+  volumes = [{ type: 'volume', source: 'db', target: '/data' }];
   const engine = cluster.dockers.one;
   engine.images.set('sha256:new', {});
   const ran = (output = '') => Promise.resolve({ isOk: true, output, lastLines: [] });
   vi.mocked(docker.compose).mockImplementation((_project, [verb]) => {
     if (verb === 'pull') engine.tags.set('app:1', 'sha256:new');
-    const app = { image: 'app:1', command, volumes: [{ type: 'volume', source: 'db', target: '/data' }] };
+    const app = { image: 'app:1', command, volumes };
     return ran(JSON.stringify({ services: { app }, volumes: { db: { name: 'db' } } }));
   });
   vi.spyOn(docker, 'run').mockImplementation((_program, [verb, id = '', reference = '']) => {
@@ -65,6 +68,38 @@ it.each<[string, string, () => string[]]>([
   onUp = duringTrial;
   await expect(update()).rejects.toThrow(error);
   expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
+});
+
+it.each([
+  ['another directory', [{ type: 'bind', source: '/root/data', target: '/data' }], ', but /root/data'],
+  ['another target', [{ type: 'volume', source: 'db', target: '/date' }], '\n'],
+  ['no mount', [], '\n'],
+])('lets only a person give a service %s in place of its data', async (_, next, end) => {
+  volumes = next;
+  const clause = `app would no longer have db at /data${end}`;
+  await expect(update()).rejects.toThrow(clause);
+  expect([started, hasNewImage()]).toEqual([[], false]);
+  const printed = await update('--timeout 1m');
+  expect(printed.slice(0, printed.indexOf('Update shop?'))).toContain(`WARNING: ${clause}`);
+});
+
+it('refuses before the pull while it lacks a value that a shell has given the project', async () => {
+  await composeUp(cluster, { mounts: ['db:/data'], service: { image: 'app:${SHOP_TAG:-latest}' } });
+  await expect(update()).rejects.toThrow('it has got SHOP_TAG from a shell');
+  expect(docker.compose).not.toHaveBeenCalled();
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv('SHOP_TAG', '1');
+  expect(await update('--dry-run')).toContain('the trial has passed');
+  vi.unstubAllEnvs();
+  cluster.disks.one.files.set('/srv/shop/.env', 'SHOP_TAG=1');
+  expect(await update('--dry-run')).toContain('the trial has passed');
+});
+
+it('refuses before the pull if the project has data that no copy can get', async () => {
+  await cluster.dockers.one.create(ctx, 'volumes', 'plain', { Driver: 'local' });
+  await composeUp(cluster, { name: 'blog', mounts: ['plain:/data'] });
+  await expect(cluster.openebs('project update blog --yes')).rejects.toThrow('project protect blog');
+  expect(docker.compose).not.toHaveBeenCalled();
 });
 
 it('makes no update without a snapshot', async () => {
