@@ -44,6 +44,8 @@ export interface Output<Json = unknown> {
   readonly prefersJson?: boolean;
   /** Lines for standard error, printed after the output. */
   readonly notes?: readonly string[];
+  /** Replaces "nothing was changed" after a dry run for which that is untrue. */
+  readonly dryRunNote?: string | undefined;
   /** If it is missing, the command has succeeded. */
   readonly exitCode?: ExitCode;
 }

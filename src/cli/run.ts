@@ -107,7 +107,7 @@ async function run(program: CliProcess): Promise<ExitCode> {
   await program.print(text.split('\n').map(painted).join('\n'));
   printLines(program, output.notes ?? []);
   if ('dryRun' in call.options && call.options.dryRun === true && call.options.format === undefined)
-    printLines(program, ['dry run: nothing was changed']);
+    printLines(program, [`dry run: ${output.dryRunNote ?? 'nothing was changed'}`]);
   return output.exitCode ?? exitCodes.ok;
 }
 

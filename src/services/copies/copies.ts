@@ -127,7 +127,7 @@ export class Copies {
   async #create(ctx: Ctx, request: CopyRequest, given: Origin | undefined): Promise<NewCopy> {
     const deps = this.#deps;
     const { engine, pathMounts, store, userDisk } = deps;
-    const { allowsNetwork, id, isPreview, maxHoldMs, name, project } = request;
+    const { allowsNetwork, id, isPreview, maxHoldMs, name, project, without } = request;
     await this.#rejectTakenName(ctx, name);
     const [origin, { version: engineVersion }] = await Promise.all([
       given ?? this.#originOf(ctx, request),
@@ -137,7 +137,13 @@ export class Copies {
     const mountpoints = [
       ...new Set([...(await userDisk.mountpoints()), ...pathMounts.all().map((one) => one.path)]),
     ];
-    const plan = await planCopy(ctx, deps, origin, { directory, engineVersion, id, mountpoints, name });
+    const plan = await planCopy(
+      ctx,
+      deps,
+      origin,
+      { directory, engineVersion, id, mountpoints, name },
+      without,
+    );
     const { parts, restoration } = origin;
     const restored = restoration && `${name}_backup-${id}`;
     const copy: CopyRecord = {

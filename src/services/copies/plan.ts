@@ -42,17 +42,28 @@ export interface CopyPlan extends CopyLimits {
 }
 
 /** @throws `conflict` if the project has data that only `project protect` can make a part of a copy */
-export async function planCopy(ctx: Ctx, deps: CopyDeps, origin: Origin, site: Site): Promise<CopyPlan> {
+export async function planCopy(
+  ctx: Ctx,
+  deps: CopyDeps,
+  origin: Origin,
+  site: Site,
+  without: readonly string[] = [],
+): Promise<CopyPlan> {
   rejectUnprotected(origin);
+  rejectUnknown(origin, without);
   const standIns = new StandIns(deps, origin, site);
-  const isolable = origin.containers.filter(({ spec }) => blockerOf(spec) === null);
+  const isolable = origin.containers.filter(
+    ({ service, spec }) => blockerOf(spec) === null && !without.includes(service),
+  );
   const byDepth = isolable.flatMap(({ spec }) => mountsOf(spec)).toSorted(bySourceLength);
   for (const mount of byDepth) await standIns.of(ctx, mount);
 
   const services: CopyService[] = [];
   const leftOut = (origin.restoration?.leftOut ?? []).map(([service, why]) => ({ service, why }));
   for (const [service, containers] of Map.groupBy(origin.containers, (one) => one.service)) {
-    const planned = await planService(ctx, deps, { containers, earlier: services, origin, standIns });
+    const planned = without.includes(service)
+      ? { blocker: '--without names it' }
+      : await planService(ctx, deps, { containers, earlier: services, origin, standIns });
     if ('blocker' in planned) leftOut.push({ service: plain(service), why: plain(planned.blocker) });
     else services.push(planned);
   }
@@ -74,6 +85,17 @@ export function rejectUnprotected({ project, unprotected }: Origin): void {
   throw new AppError(
     'conflict',
     `a copy cannot get the data in ${plain(few(unprotected.map(describePlace)))}, because only openebs volumes have snapshots: run "docker openebs project protect ${project}" first`,
+  );
+}
+
+/** With a typo, the service would run in the copy. */
+function rejectUnknown({ containers, project }: Origin, without: readonly string[]): void {
+  const services = [...new Set(containers.map(({ service }) => service))];
+  const unknown = without.filter((name) => !services.includes(name));
+  if (unknown.length === 0) return;
+  throw new AppError(
+    'invalid_argument',
+    plain(`project ${project} has no service ${few(unknown)}: --without takes ${few(services, 20)}`),
   );
 }
 

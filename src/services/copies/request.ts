@@ -10,6 +10,8 @@ export const copyRequestShape = z.strictObject({
   /** By default beside that of the project. */
   directory: z.string().startsWith('/').optional(),
   allowsNetwork: z.boolean(),
+  /** The services that the user leaves out. */
+  without: z.array(z.string()).readonly().optional(),
   /** Only plans it. */
   isPreview: z.boolean().optional(),
 });

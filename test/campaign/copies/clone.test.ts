@@ -186,7 +186,7 @@ describe.skipIf(whyNoConda !== null)(`a copy of a project${whyNoConda ? `: ${why
 
   it('has the data and the files of a snapshot, and a network if the user allows it', async () => {
     const printed = await shop.run(
-      'docker openebs project clone --at monday --allow-network --directory /srv/then',
+      'docker openebs project clone --at monday --allow-network --yes --directory /srv/then',
     );
     expect(await ask(/127\.0\.0\.1:(\d+)/.exec(printed)![1]!)).toBe('old $5: off');
     await untilOrders('shop-copy', 'tea');

@@ -20,8 +20,9 @@ import { type OpenProject, openProject } from '../../projects/cli/front.js';
 import { confirmSnapshotCost } from '../../snapshots/cli/front.js';
 import type { NewCopy } from '../copies.js';
 import type { CopyRequest } from '../request.js';
-import { factsOnLimits, factsOnPorts, howToUse } from './describe.js';
+import { factsOnLimits, factsOnPorts, howToUse, OPEN_NETWORK } from './describe.js';
 import { compose, composeOf, indented, requireCompose } from './docker.js';
+import { confirmNetwork } from './guards.js';
 import type { clonedProjectJson } from './json.js';
 import { withLease } from './lease.js';
 
@@ -30,6 +31,7 @@ export interface CloneOptions extends PlanOptions {
   readonly at: string | undefined;
   readonly directory: string | undefined;
   readonly allowNetwork: boolean;
+  readonly without: readonly string[];
 }
 
 /** A pool without shared blocks copies each volume. */
@@ -60,13 +62,21 @@ export function cloneWith(
   make: MakeCopy,
 ): Promise<CloneOutput> {
   const { admin } = context;
-  const { allowNetwork: allowsNetwork, as: name = `${project}-copy`, directory, dryRun } = options;
+  const { allowNetwork: allowsNetwork, as: name = `${project}-copy`, directory, dryRun, without } = options;
   return withLease(context, undefined, async ({ id, signal }) => {
-    const request = { id, project, name, directory: directory && path.resolve(directory), allowsNetwork };
+    const request = {
+      id,
+      project,
+      name,
+      directory: directory && path.resolve(directory),
+      allowsNetwork,
+      without,
+    };
     if (dryRun) {
       const preview = await make({ ...request, isPreview: true });
       return outputOfPlan(splitLines(describe({ ...preview, ports: [] }, allowsNetwork).trimEnd()));
     }
+    await confirmNetwork(context, project, options);
     printProgress(context, `cloning project ${project}`);
     const [copy] = await Promise.all([make(request), requireCompose({ signal })]);
     printLines(context, describe(copy, allowsNetwork));
@@ -134,10 +144,7 @@ function describe(copy: NewCopy, allowsNetwork: boolean): string {
     ['copy of', `${copy.original} (${copy.source})`],
     ['directory', copy.directory],
     ['services', few(copy.services, 20) || 'none'],
-    [
-      'network',
-      allowsNetwork ? 'ALLOWED: it can send mail, and reach this host' : 'none: it reaches only itself',
-    ],
+    ['network', allowsNetwork ? OPEN_NETWORK : 'none: it reaches only itself'],
     ...factsOnPorts(copy),
     ...factsOnLimits(copy),
   ]);

@@ -2,6 +2,7 @@ import {
   type Command,
   flag,
   optional,
+  repeated,
   withDefault,
   withOptions,
 } from '../../../cli/command-line/declaration.js';
@@ -15,7 +16,10 @@ const WITHOUT_PROJECT = 'In the directory of a project or below it, you can leav
 const copyName = text('COPY', async (admin) =>
   (await admin.get('/v1/copies')).copies.map(({ name }) => name),
 );
-const allowNetwork = flag('Let the copy reach this host and the internet, so it can also send mail');
+const allowNetwork = flag(
+  "Let the copy reach this host and the internet. With the project's passwords, it can change real data there",
+);
+const without = repeated(text('SERVICE'), 'Leave this service out of the copy');
 
 export const copyCommands: readonly Command[] = [
   withOptions({
@@ -31,6 +35,7 @@ export const copyCommands: readonly Command[] = [
       as: optional(text('NAME'), 'Name of the copy (default PROJECT-copy)'),
       at: optional(point, 'Copy this point in time instead of the present state'),
       directory: optional(text('DIRECTORY'), 'Put its files here, and not beside those of the project'),
+      without,
       allowNetwork,
       ...planOptions,
     },
@@ -55,6 +60,7 @@ export const copyCommands: readonly Command[] = [
       noPull: flag('Neither pull nor build: use the images of this host'),
       check: optional(text('COMMAND'), 'Also run this shell command against the copy. It must exit with 0'),
       keep: flag('Keep the copy after the trial'),
+      without,
       allowNetwork,
       timeout: withDefault(duration, 'Maximum time for each start, and for the check', '15m'),
       ...planOptions,

@@ -4,6 +4,8 @@ import { few, forShell } from '../../../lib/text.js';
 import type { CopyLimits } from '../plan.js';
 import type { CopyRecord } from '../record.js';
 
+export const OPEN_NETWORK = 'ALLOWED: it can change what the original uses outside of the project';
+
 export function factsOnPorts({ ports }: CopyRecord): Fact[] {
   return ports.map(({ published, service, target }) => [
     'port',

@@ -1,6 +1,6 @@
 /** The refusals and the questions that come before a copy starts. */
-import { type CommandContext, exitCodes, Failure } from '../../../cli/command.js';
-import type { PlanOptions } from '../../../cli/consent.js';
+import { type CommandContext, exitCodes, Failure, printLines } from '../../../cli/command.js';
+import { type PlanOptions, requireConsent, type YesOption } from '../../../cli/consent.js';
 import { few } from '../../../lib/text.js';
 import type { Present } from '../update-hazards.js';
 import { type NextVersion, SLOW_MS } from './next-version.js';
@@ -32,4 +32,21 @@ export async function checkMounts(
     ...lost.map((clause) => `  ${clause}`),
     'Correct its files, and write a path with ~ or a variable in full. If you mean this change, run the command at a terminal without --yes',
   ]);
+}
+
+/** @throws Failure if the copy would have a network, and the user does not agree */
+export async function confirmNetwork(
+  context: CommandContext,
+  project: string,
+  options: YesOption & { readonly allowNetwork: boolean },
+): Promise<void> {
+  if (!options.allowNetwork) return;
+  printLines(context, [
+    `WARNING: the copy has the passwords of ${project}. With a network, it changes and migrates each database, bucket`,
+    'or mailbox outside of the project, sends mail, and joins its tunnel, where it takes real requests. No snapshot undoes that.',
+  ]);
+  await requireConsent(context, options, {
+    question: 'Give the copy a network?',
+    outcome: 'no copy was made',
+  });
 }

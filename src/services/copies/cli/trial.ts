@@ -7,13 +7,14 @@ import type { NewCopy } from '../copies.js';
 import type { Outcome } from '../update-checks.js';
 import { bringUp, type UpResult } from './bring-up.js';
 import { COPY_TIMEOUT_MS } from './clone.js';
-import { factsOnLimits, factsOnPorts } from './describe.js';
+import { factsOnLimits, factsOnPorts, OPEN_NETWORK } from './describe.js';
 import { composeOf, indented, run } from './docker.js';
 import { type Lease, REMOVAL_TIMEOUT_MS } from './lease.js';
 import { expectationsOf, type NextVersion } from './next-version.js';
 
 export interface TrialOptions {
   readonly allowNetwork: boolean;
+  readonly without: readonly string[];
   readonly check: string | undefined;
   readonly keep: boolean;
   readonly timeout: number;
@@ -35,10 +36,10 @@ export interface Trial extends UpResult {
 export async function runTrial(context: CommandContext, lease: Lease, request: TrialRequest): Promise<Trial> {
   const { admin } = context;
   const { id } = lease;
-  const { allowNetwork: allowsNetwork, keep, maxHoldMs, next, project } = request;
+  const { allowNetwork: allowsNetwork, keep, maxHoldMs, next, project, without } = request;
   const name = `${project.slice(0, 80)}-trial-${id.slice(0, 4)}`;
   printProgress(context, `trying the update on a copy, ${name}`);
-  const wanted = { id, project, name, next: next.model, allowsNetwork, maxHoldMs };
+  const wanted = { id, project, name, next: next.model, allowsNetwork, maxHoldMs, without };
   const copy = await admin.post('/v1/copies', wanted, COPY_TIMEOUT_MS);
   if (copy.services.length === 0) return { copy, isKept: false, failures: [], details: [], outcomes: [] };
   const result = await startAndCheck(context, lease, copy, request);
@@ -79,7 +80,11 @@ async function startAndCheck(
 }
 
 /** Prints what the trial has shown, and what it could not show. */
-export function printVerdict(context: CommandContext, { copy, details, isKept, outcomes }: Trial): void {
+export function printVerdict(
+  context: CommandContext,
+  { copy, details, isKept, outcomes }: Trial,
+  { allowNetwork }: TrialOptions,
+): void {
   const having = (title: string, state: Outcome['state']): Fact => {
     const services = outcomes.filter((one) => one.state === state).map(({ service }) => service);
     return [title, few([...new Set(services)], 20) || undefined];
@@ -92,6 +97,7 @@ export function printVerdict(context: CommandContext, { copy, details, isKept, o
       having('ran to its end', 'ended'),
       having('runs, unchecked', 'unchecked'),
       ...copy.leftOut.map(({ service, why }): Fact => ['NOT TRIED', `${service}, because ${why}`]),
+      ['network', allowNetwork ? OPEN_NETWORK : undefined],
       ...factsOnLimits({ ...copy, leftOut: [] }),
       ...(isKept ? factsOnPorts(copy) : []),
     ]),

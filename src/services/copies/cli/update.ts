@@ -25,7 +25,7 @@ import { bringUp } from './bring-up.js';
 import { confirmCost, openHere } from './clone.js';
 import { howToUse } from './describe.js';
 import { type Compose, requireCompose } from './docker.js';
-import { checkMounts, requireShellVariables } from './guards.js';
+import { checkMounts, confirmNetwork, requireShellVariables } from './guards.js';
 import type { updatedProjectJson } from './json.js';
 import { type Lease, withLease } from './lease.js';
 import {
@@ -48,7 +48,8 @@ export interface UpdateOptions extends PlanOptions, TrialOptions {
 
 type Report = JsonOf<typeof updatedProjectJson>;
 
-const NO_NETWORK = 'A copy has no network. If a service needs one to start, add --allow-network';
+const NO_NETWORK =
+  'A copy has no network. If a service needs one to start, leave it untried with --without SERVICE';
 
 export const updateProject: Run<UpdateOptions, Report> = async ({ names: [name = ''], options }, context) => {
   const project = await findProject(context, name);
@@ -97,7 +98,7 @@ class Update {
       if (reason instanceof Failure)
         await this.#notify(
           false,
-          `has stopped with an error, ${this.#isApplied ? 'after it had begun' : 'and has changed nothing'}`,
+          `has stopped with an error, ${this.#isApplied ? 'after it had begun' : `and the project ${this.#unchanged()}`}`,
         );
       throw reason;
     }
@@ -117,26 +118,28 @@ class Update {
       ),
     );
     const warnings = await checkMounts(context, name, next, options);
-    const consent = { question: `Update ${name}?`, outcome: `project ${name} is unchanged` };
+    const unchanged = `project ${name} ${this.#unchanged()}`;
+    const consent = { question: `Update ${name}?`, outcome: unchanged };
     // A script learns before the trial that it lacks --yes.
     if (!options.dryRun && !context.input.isTerminal) await requireConsent(context, options, consent);
 
+    await confirmNetwork(context, name, options);
     const maxHoldMs = await confirmCost(context, name, options);
     const trial = await runTrial(context, this.#lease, { ...options, project: name, next, maxHoldMs });
     this.#trial = trial;
-    printVerdict(context, trial);
+    printVerdict(context, trial, options);
     printLines(context, warnings);
     if (trial.failures.length > 0) {
       await this.#notify(
         false,
-        `has failed on a copy, so the project is unchanged: ${trial.failures.join('; ')}`,
+        `has failed on a copy, so the project ${this.#unchanged()}: ${trial.failures.join('; ')}`,
       );
       const notes = [
         ...trial.failures,
         ...(options.allowNetwork ? [] : [NO_NETWORK]),
         ...(trial.isKept ? [] : ['To look into the copy, add --keep']),
       ];
-      return this.#output('trial failed', `the trial has failed, and project ${name} is unchanged`, {
+      return this.#output('trial failed', `the trial has failed, and ${unchanged}`, {
         failures: trial.failures,
         notes,
       });
@@ -145,7 +148,7 @@ class Update {
       trial.copy.services.length > 0
         ? `the trial has passed${this.#exceptions()}`
         : 'no service can run in a copy, so nothing was tried';
-    if (options.dryRun) return this.#output('trial passed', `${verdict}; project ${name} is unchanged`);
+    if (options.dryRun) return this.#output('trial passed', `${verdict}; ${unchanged}`);
     printLines(context, [verdict]);
     await requireConsent(context, options, consent);
     return this.#apply(next);
@@ -216,6 +219,11 @@ class Update {
     });
   }
 
+  /** A copy with a network may have changed what the project keeps elsewhere. */
+  #unchanged(): string {
+    return this.#options.allowNetwork ? 'was not updated' : 'is unchanged';
+  }
+
   /** Completes a verdict. */
   #exceptions(): string {
     const names = this.#trial?.copy.leftOut.map(({ service }) => service) ?? [];
@@ -231,6 +239,11 @@ class Update {
     await admin.post('/v1/updates/notices', { project, isSuccess, text }, 60_000).catch((reason: unknown) => {
       this.#context.printError(`cannot send a notification: ${(reason as Error).message}\n`);
     });
+  }
+
+  #dryRunNote(): string | undefined {
+    if (this.#trial?.isKept) return `only copy ${this.#trial.copy.name} was made`;
+    return this.#trial && this.#options.allowNetwork ? 'only the copy has run, with a network' : undefined;
   }
 
   #output(
@@ -252,6 +265,7 @@ class Update {
       },
       text: `${text}\n`,
       notes: [...notes, ...(kept ? howToUse(kept) : [])],
+      dryRunNote: this.#dryRunNote(),
       exitCode: failures.length > 0 ? exitCodes.failed : exitCodes.ok,
     };
   }

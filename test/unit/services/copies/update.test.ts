@@ -113,6 +113,36 @@ it('ends a dry run after the trial', async () => {
   expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
 });
 
+it('does not say that nothing was changed if a dry run keeps its copy', async () => {
+  expect(await update('--dry-run')).toContain('dry run: nothing was changed');
+  expect(await update('--dry-run --keep')).toMatch(/dry run: only copy shop-trial-\w+ was made\n$/);
+});
+
+it('advises no network after a failed trial, and can leave a service out', async () => {
+  onUp = () => ['service app has exited'];
+  const printed = await update().catch(String);
+  expect(printed).toContain('--without SERVICE');
+  expect(printed).not.toContain('--allow-network');
+  expect(await update('--dry-run --without app')).toMatch(/NOT TRIED +app, because --without names it/);
+  await expect(update('--dry-run --without ap')).rejects.toThrow('has no service ap: --without takes app');
+  expect(started).toEqual(['shop-trial']);
+});
+
+it('asks before a copy gets a network, and then calls nothing unchanged', async () => {
+  for (const words of [['update', '--dry-run'], ['clone']]) {
+    const declined = cluster.follow(
+      ['docker', 'openebs', 'project', ...words, 'shop', '--allow-network'],
+      'one',
+      'n',
+    );
+    await expect(declined).rejects.toThrow(/has the passwords of shop[^]*no copy was made/);
+  }
+  expect(started).toEqual([]);
+  const printed = await update('--dry-run --allow-network');
+  expect(printed).toMatch(/network +ALLOWED/);
+  expect(printed).not.toMatch(/unchanged|nothing was changed/);
+});
+
 it('takes no data back by itself if the real update fails', async () => {
   onUp = (project) => (project === 'shop' ? ['service app is unhealthy'] : []);
   await expect(update()).rejects.toThrow(
