@@ -6,6 +6,7 @@ import { asObject, isObject } from '../../lib/json.js';
 import { parseProjectName } from '../projects/front.js';
 import type { Copies } from './copies.js';
 import type { CopyDeps } from './deps.js';
+import { pullShape } from './pulls.js';
 import { copyIdShape as id } from './record.js';
 import { copyRequestShape } from './request.js';
 import { readOutcomes, readVersions } from './update-checks.js';
@@ -63,6 +64,20 @@ export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
       handle: async (request) => ({
         lost: await findLostMounts(ctx, deps, parseProjectName(request.project), asObject(request.next)),
       }),
+    }),
+    post('/v1/updates/begin-pull', {
+      input: z.strictObject({ id, pull: pullShape }),
+      handle: (request) => copies.pulls.begin(ctx, request.id, request.pull),
+    }),
+    post('/v1/updates/keep-pull', {
+      input: z.strictObject({ id, pull: pullShape }),
+      handle(request) {
+        copies.pulls.keep(request.id, request.pull);
+      },
+    }),
+    post('/v1/updates/end-pull', {
+      input: z.strictObject({ id, pull: pullShape }),
+      handle: (request) => copies.pulls.end(ctx, request.id, request.pull),
     }),
     post('/v1/updates/versions', {
       input: z.strictObject({ project, references: z.array(z.string()).readonly() }),

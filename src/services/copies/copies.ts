@@ -27,6 +27,7 @@ import { Leases } from './leases.js';
 import { type Origin, presentOrigin, snapshotOrigin } from './origin.js';
 import { type CopyLimits, type CopyPlan, planCopy } from './plan.js';
 import { choosePorts } from './ports.js';
+import { Pulls } from './pulls.js';
 import type { CopyRecord } from './record.js';
 import type { CopyRequest } from './request.js';
 import { cloneVolumes, removeVolumes, restoreVolume } from './volumes.js';
@@ -42,6 +43,7 @@ const TRIALS = 'trials';
 const ROOT = { uid: 0, gid: 0 };
 
 export class Copies {
+  readonly pulls: Pulls;
   readonly #deps: CopyDeps;
   readonly #leases = new Leases();
   /** By the name of a copy. */
@@ -51,6 +53,7 @@ export class Copies {
 
   constructor(life: Ctx, deps: CopyDeps) {
     this.#deps = deps;
+    this.pulls = new Pulls(deps);
     this.#queue = new WorkQueue(life, {
       what: 'remove a copy whose command has ended',
       run: (id) => this.#expire(life, id),
@@ -120,7 +123,10 @@ export class Copies {
     if (leftMs > 0) return leftMs;
     this.#leases.end(id);
     const copy = (await this.#deps.store.all()).find((one) => one.id === id);
-    if (copy && !copy.isKept) await this.remove(ctx, copy.name, id);
+    await settleAll([
+      this.pulls.end(ctx, id),
+      ...(copy && !copy.isKept ? [this.remove(ctx, copy.name, id)] : []),
+    ]);
     return null;
   }
 

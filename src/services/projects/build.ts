@@ -3,6 +3,7 @@ import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
 import { observeObjects, observeProject } from './observation.js';
 import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
+import { findNeighbours } from './rollback/neighbours.js';
 import type { ProjectService } from './snapshots/project-service.js';
 import { readSnapshot } from './snapshots/reading.js';
 import type { Projects } from './projects.js';
@@ -38,6 +39,7 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     },
     listSnapshots: async (name) =>
       (await store.list(name)).manifests.filter(({ state }) => state === 'complete'),
+    neighboursOf: (ctx, name) => findNeighbours(ctx, deps, name),
     findState: (name) => store.findState(name),
     changeState: (ctx, name, change) => tracker.change(ctx, name, change),
     isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),

@@ -33,6 +33,7 @@ export { jobMountOf } from './places/scan.js';
 export { MAX_DIRECTORY_BYTES } from './places/small-directories.js';
 export { isForProject } from './project-locks.js';
 export { PROJECT_UNPROTECT } from './protection/unprotect-kind.js';
+export { otherUsersOfTag } from './rollback/neighbours.js';
 export { hasFixedAddress } from './sending/subnets.js';
 export { afterReturnTo, RECENT_MS } from './snapshots/history.js';
 

@@ -12,6 +12,7 @@ import type { Needs } from './preflight/needs.js';
 import type { ProjectNeeds } from './preflight/preflight.js';
 import type { PreflightResult } from './preflight/result.js';
 import type { BegunSnapshot, ProjectSnapshotRequest } from './project-requests.js';
+import type { Neighbour } from './rollback/neighbours.js';
 import type { ComposeFiles } from './sending/compose-files.js';
 import type { Shipment } from './sending/shipment.js';
 import type { SnapshotContents } from './snapshots/reading.js';
@@ -40,6 +41,8 @@ export interface Projects {
    * @param members its containers, if the caller has them. All volumes that they mount then count as its own
    */
   observe(ctx: Ctx, name: string, members?: readonly Container[]): Promise<ProjectObjects>;
+  /** Returns the containers outside of the project, and the services of other projects that are down. */
+  neighboursOf(ctx: Ctx, name: string): Promise<Neighbour[]>;
   /** Null if this host does not follow the project. */
   findState(name: string): Promise<ProjectState | null>;
   /** The host follows the project from then on, also if it has no containers yet. */

@@ -1,12 +1,13 @@
 /** Finds out what `docker compose up` would change in a project. */
 import { stat } from 'node:fs/promises';
-import { type CommandContext, exitCodes, Failure, printProgress } from '../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, printLines, printProgress } from '../../../cli/command.js';
 import { asObject, asText, type JsonObject, mapTexts, parseJson } from '../../../lib/json.js';
 import { splitLines, splitPair } from '../../../lib/text.js';
 import { servicesOf } from '../../projects/cli/front.js';
 import type { Service } from '../../projects/front.js';
+import type { Pull } from '../pulls.js';
 import type { Expectation, ServiceContainer, Versions } from '../update-checks.js';
-import { type Compose, compose, indented, run, type RunOptions } from './docker.js';
+import { type Compose, compose, indented, type RunOptions } from './docker.js';
 
 export interface Change {
   readonly service: string;
@@ -137,21 +138,37 @@ export async function pullAndBuild(
   }
 }
 
-/**
- * Gives each name the image that it had before the pull. Otherwise the user's next `up` would bring in an
- * image that has failed, or that nobody has agreed to.
- */
-export async function restoreTags(
+/** Describes what `pullAndBuild` is about to do. */
+export function pullOf(project: string, { images, model, services }: NextVersion, noPull: boolean): Pull {
+  if (noPull) return { project, images: {}, fetched: [] };
+  const isFetched = ({ name }: Service) =>
+    ['', 'always', 'build'].includes(asText(serviceIn(model, name)['pull_policy']));
+  return { project, images, fetched: services.filter(isFetched).map(({ image }) => image) };
+}
+
+/** Ends the pull of an update that was not made, and names each image that an `up` would still bring in. */
+export async function takeBackPull(
   context: CommandContext,
-  project: Compose,
-  before: NextVersion,
+  id: string,
+  pull: Pull,
+  references: readonly string[],
 ): Promise<void> {
-  const now = await readVersions(context, project, before.services).catch(() => null);
-  for (const [reference, id] of Object.entries(before.images)) {
-    if (id === null || now?.images[reference] === id) continue;
-    const { isOk } = await run('docker', ['tag', id, reference], { signal: AbortSignal.timeout(SLOW_MS) });
-    if (!isOk)
-      context.printError(`${reference} now names the new image, which "docker compose up" would start\n`);
+  const { admin } = context;
+  try {
+    await admin.post('/v1/updates/end-pull', { id, pull }, SLOW_MS);
+    const { containers, images } = await admin.post(
+      '/v1/updates/versions',
+      { project: pull.project, references },
+      SLOW_MS,
+    );
+    const ahead = containers.filter(({ imageId, reference }) => (images[reference] ?? imageId) !== imageId);
+    for (const reference of new Set(ahead.map((one) => one.reference)))
+      printLines(context, [
+        `${reference} names another image than ${pull.project} has, and "docker compose up" would start that`,
+      ]);
+  } catch (reason) {
+    if (!(reason instanceof Failure)) throw reason;
+    printLines(context, [`"docker compose up" may now start the new images: ${reason.message}`]);
   }
 }
 

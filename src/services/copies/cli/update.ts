@@ -34,10 +34,11 @@ import {
   findChanges,
   type NextVersion,
   pullAndBuild,
+  pullOf,
   readNextVersion,
   readVersions,
-  restoreTags,
   SLOW_MS,
+  takeBackPull,
 } from './next-version.js';
 import { printVerdict, runTrial, type Trial, type TrialOptions } from './trial.js';
 import { chooseWayBack, offerRollback, takeSnapshot } from './way-back.js';
@@ -160,10 +161,12 @@ class Update {
     const present = await context.admin.post('/v1/updates/present', { project: project.name }, SLOW_MS);
     requireShellVariables(project.name, present);
     const before = await readNextVersion(context, project, lease);
-    if (this.#options.noPull) return before;
+    const pull = pullOf(project.name, before, this.#options.noPull);
     lease.atEnd(async () => {
-      if (!this.#isApplied) await restoreTags(context, project, before);
+      if (!this.#isApplied) await takeBackPull(context, lease.id, pull, Object.keys(before.images));
     });
+    if (this.#options.noPull) return before;
+    await context.admin.post('/v1/updates/begin-pull', { id: lease.id, pull }, SLOW_MS);
     await pullAndBuild(context, project, before, lease);
     return { ...before, ...(await readVersions(context, project, before.services)) };
   }
@@ -179,6 +182,7 @@ class Update {
         `the files or the images of project ${name} have changed since the trial, so it was not updated: repeat the command`,
       );
     lease.signal.throwIfAborted();
+    await context.admin.post('/v1/updates/keep-pull', { id: lease.id, pull: pullOf(name, tried, false) });
 
     printProgress(context, `updating project ${name}`);
     this.#isApplied = true;

@@ -1,10 +1,12 @@
 /** The decisions of `project update`, with a Compose that only answers. campaign/copies has the real one. */
-import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { exitCodes, Failure } from '../../../../src/cli/command.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import * as bringing from '../../../../src/services/copies/cli/bring-up.js';
 import * as docker from '../../../../src/services/copies/cli/docker.js';
+import type { CopyDeps } from '../../../../src/services/copies/deps.js';
 import { expectationsOf, type NextVersion } from '../../../../src/services/copies/cli/next-version.js';
+import { Pulls } from '../../../../src/services/copies/pulls.js';
 import * as deployment from '../../../../src/services/projects/cli/deployment.js';
 import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
@@ -17,7 +19,7 @@ let volumes: object[];
 /** The projects that were brought up, without the random end of their names. */
 let started: string[];
 /** Returns the failures of a start. */
-let onUp: (project: string) => string[];
+let onUp: (project: string) => string[] | Promise<string[]>;
 
 beforeEach(async () => {
   cluster = await CopyPlugins.start();
@@ -32,17 +34,13 @@ beforeEach(async () => {
     const app = { image: 'app:1', command, volumes };
     return ran(JSON.stringify({ services: { app }, volumes: { db: { name: 'db' } } }));
   });
-  vi.spyOn(docker, 'run').mockImplementation((_program, [verb, id = '', reference = '']) => {
-    if (verb === 'tag') engine.tags.set(reference, id);
-    return ran();
-  });
   const hash = engine.containers.get('shop-app')!.spec.Labels![HASH_LABEL]!;
   vi.spyOn(deployment, 'servicesOf').mockResolvedValue([
     { name: 'app', image: 'app:1', hash, hasComparableHash: true, isDefault: true, copiedPaths: [] },
   ]);
-  vi.spyOn(bringing, 'bringUp').mockImplementation((_context, { name }) => {
+  vi.spyOn(bringing, 'bringUp').mockImplementation(async (_context, { name }) => {
     started.push(name.replace(/-[0-9a-f]{4}$/, ''));
-    return Promise.resolve({ failures: onUp(name), details: [], outcomes: [] });
+    return { failures: await onUp(name), details: [], outcomes: [] };
   });
 });
 
@@ -100,6 +98,54 @@ it('refuses before the pull if the project has data that no copy can get', async
   await composeUp(cluster, { name: 'blog', mounts: ['plain:/data'] });
   await expect(cluster.openebs('project update blog --yes')).rejects.toThrow('project protect blog');
   expect(docker.compose).not.toHaveBeenCalled();
+});
+
+describe('the name of an image', () => {
+  const pull = () => cluster.dockers.one.tags.set('app:1', 'sha256:new');
+  const heldTags = () => [...cluster.dockers.one.tags.keys()].filter((tag) => tag.includes('/held:'));
+  /** As the `up` of a user does, after the pull. */
+  const upWithNewImage = (name: string) =>
+    cluster.dockers.one.createAsUser(ctx, 'containers', `${name}-new`, {
+      Image: 'app:1',
+      Labels: { 'com.docker.compose.project': name, 'com.docker.compose.service': 'app' },
+    });
+
+  it.each(['shop', 'blog'])('stays if %s has got the new image during the trial', async (name) => {
+    onUp = () => upWithNewImage(name).then(() => ['service app is unhealthy']);
+    await expect(update()).rejects.toThrow('app:1 names another image than shop has');
+    expect(hasNewImage()).toBe(true);
+  });
+
+  it('goes back to what the project runs, also if an earlier pull has moved it', async () => {
+    pull();
+    onUp = () => ['service app is unhealthy'];
+    await expect(update('--yes --no-pull')).rejects.toThrow('app:1 names another image than shop has');
+    expect(hasNewImage()).toBe(true);
+    await expect(update()).rejects.toThrow('the trial has failed');
+    expect(hasNewImage()).toBe(false);
+  });
+
+  it('has a second one from before the pull to the end', async () => {
+    const former = cluster.dockers.one.tags.get('app:1');
+    let held: unknown[] = [];
+    onUp = () => ((held = heldTags().map((tag) => cluster.dockers.one.tags.get(tag))), []);
+    await update();
+    expect([held, heldTags()]).toEqual([[former], []]);
+  });
+
+  it('goes back at the end of the last lease that needs it, without a word of the command', async () => {
+    const engine = cluster.dockers.one;
+    const pulls = new Pulls(
+      stub<CopyDeps>({ engine, projects: stub({ neighboursOf: () => Promise.resolve([]) }) }),
+    );
+    const images = { 'app:1': engine.tags.get('app:1')! };
+    for (const project of ['shop', 'blog']) await pulls.begin(ctx, project, { project, images, fetched: [] });
+    pull();
+    await pulls.end(ctx, 'blog');
+    expect(hasNewImage()).toBe(true);
+    await pulls.end(ctx, 'shop');
+    expect(hasNewImage()).toBe(false);
+  });
 });
 
 it('makes no update without a snapshot', async () => {
