@@ -99,6 +99,8 @@ export interface CommandContext extends ProcessContext {
   readonly usesAllHosts?: boolean;
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
+  /** The variables that the programs of this command inherit. */
+  readonly env: Readonly<Record<string, string | undefined>>;
   readonly services: readonly (ServiceViews & ServiceActions)[];
   /**
    * Loads another command by the words after `docker openebs`.

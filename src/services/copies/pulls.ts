@@ -40,7 +40,7 @@ export class Pulls {
     this.#deps = deps;
   }
 
-  /** Adds a second tag, because with the containerd image store a pull deletes the image whose tag it takes. */
+  /** Adds second tags: with the containerd image store, a pull deletes the image whose tag it takes. */
   async begin(ctx: Ctx, id: string, pull: Pull): Promise<void> {
     this.#open.set(id, { ...pull, isFinal: false });
     for (const [reference, image] of Object.entries(pull.images))

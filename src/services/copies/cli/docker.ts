@@ -1,6 +1,5 @@
 /** Runs the user's own `docker`, and other programs, for a command that holds a lease. */
-import { spawn, type SpawnOptions } from 'node:child_process';
-import { homedir } from 'node:os';
+import { spawn } from 'node:child_process';
 import path from 'node:path';
 import { exitCodes, Failure } from '../../../cli/command.js';
 import { type ComposeSource, shellVariablesOf } from '../../../docker/compose-source.js';
@@ -22,15 +21,9 @@ export interface RunOptions {
 export const LAST_LINES = 20;
 const MAX_TAIL_LENGTH = 20_000;
 
-export function run(
-  program: string,
-  args: readonly string[],
-  { cwd, env, signal }: RunOptions & Pick<SpawnOptions, 'cwd' | 'env'>,
-): Promise<Ran> {
+export function run(program: string, args: readonly string[], { signal }: RunOptions): Promise<Ran> {
   return new Promise((resolve) => {
     const child = spawn(program, args, {
-      cwd,
-      env,
       signal,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
@@ -60,6 +53,8 @@ export function run(
 export interface Compose {
   readonly name: string;
   readonly source: ComposeSource;
+  /** Each is `NAME=VALUE`, and replaces that of the caller. */
+  readonly variables?: readonly string[];
 }
 
 export function composeOf({ directory, name }: Pick<CopyRecord, 'directory' | 'name'>): Compose {
@@ -68,7 +63,7 @@ export function composeOf({ directory, name }: Pick<CopyRecord, 'directory' | 'n
 
 /** It names the project and each file, so that no variable of the user's shell chooses another one. */
 export function compose(
-  { name, source }: Compose,
+  { name, source, variables = [] }: Compose,
   args: readonly string[],
   options: RunOptions,
 ): Promise<Ran> {
@@ -78,18 +73,16 @@ export function compose(
     ...source.files.map((file) => `--file=${file}`),
     ...source.envFiles.map((file) => `--env-file=${file}`),
   ];
-  return run('docker', ['compose', '--ansi=never', ...all, ...args], {
-    signal: options.signal,
-    cwd: source.directory,
-    env: environmentFor(source),
-  });
+  return run('env', [...variables, 'docker', 'compose', '--ansi=never', ...all, ...args], options);
 }
 
-/** Under sudo or cron, `~/data` and `${PWD}/data` would mean other directories than in the user's `up`. */
-function environmentFor(source: ComposeSource): NodeJS.ProcessEnv {
-  // The logins, the context and the plugins of Docker stay those of the caller.
-  const DOCKER_CONFIG = path.resolve(process.env['DOCKER_CONFIG'] || path.join(homedir(), '.docker'));
-  return { ...process.env, DOCKER_CONFIG, ...Object.fromEntries(shellVariablesOf(source)) };
+/**
+ * Under sudo or cron, `~/data` and `${PWD}/data` would mean other directories than in the user's `up`.
+ * @param dockerConfig the logins, the context and the plugins of Docker stay those of the caller
+ */
+export function asItsUserRunsIt(project: Compose, dockerConfig: string): Compose {
+  const variables = [...shellVariablesOf(project.source), ['DOCKER_CONFIG', dockerConfig]];
+  return { ...project, variables: variables.map((pair) => pair.join('=')) };
 }
 
 /** @throws Failure if there is no Compose 2 or newer */

@@ -6,8 +6,12 @@ import type { Present } from '../update-hazards.js';
 import { type NextVersion, SLOW_MS } from './next-version.js';
 
 /** @throws Failure if Compose would take a default, or nothing, for a value that the containers have */
-export function requireShellVariables(project: string, { shellVariables }: Present): void {
-  const unset = shellVariables.filter((name) => process.env[name] === undefined);
+export function requireShellVariables(
+  { env }: CommandContext,
+  project: string,
+  { shellVariables }: Present,
+): void {
+  const unset = shellVariables.filter((name) => env[name] === undefined);
   if (unset.length === 0) return;
   throw new Failure(
     exitCodes.failed,

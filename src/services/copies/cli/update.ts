@@ -24,7 +24,7 @@ import { toComposeProject } from '../../projects/cli/front.js';
 import { bringUp } from './bring-up.js';
 import { confirmCost, openHere } from './clone.js';
 import { howToUse } from './describe.js';
-import { type Compose, requireCompose } from './docker.js';
+import { asItsUserRunsIt, type Compose, requireCompose } from './docker.js';
 import { checkMounts, confirmNetwork, requireShellVariables } from './guards.js';
 import type { updatedProjectJson } from './json.js';
 import { type Lease, withLease } from './lease.js';
@@ -70,7 +70,7 @@ async function findProject(context: CommandContext, name: string): Promise<Compo
       exitCodes.failed,
       `this host does not have the Compose files of project ${name}: run "docker compose up -d" once in its directory here`,
     );
-  return toComposeProject(open);
+  return asItsUserRunsIt(toComposeProject(open), context.dockerConfig);
 }
 
 class Update {
@@ -159,7 +159,7 @@ class Update {
     const [context, lease, project] = [this.#context, this.#lease, this.#project];
     await requireCompose(lease);
     const present = await context.admin.post('/v1/updates/present', { project: project.name }, SLOW_MS);
-    requireShellVariables(project.name, present);
+    requireShellVariables(context, project.name, present);
     const before = await readNextVersion(context, project, lease);
     const pull = pullOf(project.name, before, this.#options.noPull);
     lease.atEnd(async () => {

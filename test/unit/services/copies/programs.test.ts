@@ -3,8 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { compose } from '../../../../src/services/copies/cli/docker.js';
-import * as sources from '../../../../src/docker/compose-source.js';
+import { asItsUserRunsIt, compose } from '../../../../src/services/copies/cli/docker.js';
 
 const { signal } = new AbortController();
 let directory: string;
@@ -23,15 +22,16 @@ afterEach(() => {
 });
 
 it("gives Compose the project's HOME and PWD, and the caller's settings of Docker", async () => {
-  fakeDocker('echo $HOME $PWD $DOCKER_CONFIG');
-  vi.stubEnv('HOME', '/root');
-  vi.stubEnv('DOCKER_CONFIG', undefined);
-  const source = { directory, files: [], envFiles: [] };
-  const { shellVariablesOf } = sources;
-  vi.spyOn(sources, 'shellVariablesOf').mockImplementation(
-    (given) =>
-      new Map([...shellVariablesOf({ ...given, directory: '/home/anna/shop' }), ...shellVariablesOf(given)]),
-  );
-  const { output } = await compose({ name: 'shop', source }, ['config'], { signal });
-  expect(output).toBe(`/home/anna ${directory} /root/.docker\n`);
+  // A shell would replace a PWD that is not its directory.
+  fakeDocker("tr '\\0' '\\n' </proc/$$/environ");
+  const source = { directory: '/home/anna/shop', files: [], envFiles: [] };
+  const { output } = await compose(asItsUserRunsIt({ name: 'shop', source }, '/root/.docker'), ['config'], {
+    signal,
+  });
+  expect(
+    output
+      .split('\n')
+      .filter((line) => /^(HOME|PWD|DOCKER_CONFIG)=/.test(line))
+      .toSorted(),
+  ).toEqual(['DOCKER_CONFIG=/root/.docker', 'HOME=/home/anna', 'PWD=/home/anna/shop']);
 });

@@ -1,9 +1,10 @@
 /** The decisions of `project update`, with a Compose that only answers. campaign/copies has the real one. */
-import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { exitCodes, Failure } from '../../../../src/cli/command.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import * as bringing from '../../../../src/services/copies/cli/bring-up.js';
 import * as docker from '../../../../src/services/copies/cli/docker.js';
+import { requireShellVariables } from '../../../../src/services/copies/cli/guards.js';
 import type { CopyDeps } from '../../../../src/services/copies/deps.js';
 import { expectationsOf, type NextVersion } from '../../../../src/services/copies/cli/next-version.js';
 import { Pulls } from '../../../../src/services/copies/pulls.js';
@@ -85,10 +86,9 @@ it('refuses before the pull while it lacks a value that a shell has given the pr
   await composeUp(cluster, { mounts: ['db:/data'], service: { image: 'app:${SHOP_TAG:-latest}' } });
   await expect(update()).rejects.toThrow('it has got SHOP_TAG from a shell');
   expect(docker.compose).not.toHaveBeenCalled();
-  onTestFinished(() => void vi.unstubAllEnvs());
-  vi.stubEnv('SHOP_TAG', '1');
-  expect(await update('--dry-run')).toContain('the trial has passed');
-  vi.unstubAllEnvs();
+  expect(() => {
+    requireShellVariables(stub({ env: { SHOP_TAG: '1' } }), 'shop', stub({ shellVariables: ['SHOP_TAG'] }));
+  }).not.toThrow();
   cluster.disks.one.files.set('/srv/shop/.env', 'SHOP_TAG=1');
   expect(await update('--dry-run')).toContain('the trial has passed');
 });
