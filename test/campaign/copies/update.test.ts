@@ -8,10 +8,12 @@ import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { registryName, startRegistry } from '../../support/lab-seed.js';
 import { blockOf } from '../../support/pages.js';
+import { startProductHost } from '../../support/product.js';
 import { leftovers, POSTGRES, PSQL } from './shop.js';
 
 const APP = registryName.replace('openebs:test', 'app:latest');
 const RECEIVER = `require('http').createServer((request, answer) => { request.pipe(process.stdout, { end: false }); request.on('end', () => answer.end()); }).listen(8099, '127.0.0.1', () => console.log('listening'))`;
+const OWN_HOME = 'mkdir -p /var/lib/home; mount --bind /var/lib/home /home';
 const local = { image: 'soak', pull_policy: 'never', user: '1234' };
 const afterDatabase = { db: { condition: 'service_healthy' } };
 const file = {
@@ -99,7 +101,9 @@ describe.skipIf(whyNoConda !== null)(`the update of a project${whyNoConda ? `: $
   };
 
   beforeAll(async () => {
-    host = await startApplicationHost('update');
+    host = await startApplicationHost('update', {}, undefined, (options, settings) =>
+      startProductHost({ ...options, bootScript: `${options.bootScript!}\n${OWN_HOME}` }, settings),
+    );
     await importSoakImage(host);
     await importDebianImage(host, 'postgres-15', 'postgresql-15,dash,coreutils,sed,libc-bin', 'bookworm');
     await startRegistry(host, join(host.dir, 'registry'));
@@ -177,5 +181,59 @@ describe.skipIf(whyNoConda !== null)(`the update of a project${whyNoConda ? `: $
     expect(stdout).toContain('rolled project shop back');
     expect(await shop.inside('app', 'echo $VERSION')).toBe('second');
     expect(await sql('select count(*) from runs')).toBe('1');
+  });
+
+  it('keeps a project on its data under another HOME, and in another directory', async () => {
+    const volumes = ['~/notes:/notes', '${PWD}/data:/data', '${EXTRA:-./extra}:/extra'];
+    const healthcheck = { test: 'true', interval: '500ms' };
+    const write = (version: string) =>
+      shop.write({
+        '/home/anna/wiki/compose.yaml': {
+          services: { web: idleService({ volumes, healthcheck, environment: { VERSION: version } }) },
+        },
+      });
+    const fromCron = (variables: string) =>
+      `cd /; HOME=/root ${variables} docker openebs project update wiki --yes --no-pull`;
+    await write('1');
+    await shop.run(`
+      cd /home/anna/wiki; HOME=/home/anna EXTRA=/srv/extra docker compose up -d
+      docker exec wiki-web-1 sh -c 'echo a >/notes/word; echo b >/data/word; echo c >/extra/word'
+      docker openebs project protect wiki --yes -o backup=none --keep /home/anna/notes --keep /srv/extra`);
+    expect(await shop.run(fromCron('EXTRA=/srv/extra'))).toContain('up to date');
+    await write('2');
+    expect((await shop.try(fromCron(''))).stdout).toContain('it has got EXTRA from a shell');
+    expect((await shop.try(fromCron('EXTRA=/srv/other'))).stdout).toContain(
+      'web would no longer have /srv/extra at /extra, but /srv/other',
+    );
+    expect(await shop.run(fromCron('EXTRA=/srv/extra'))).toContain('updated project wiki');
+    expect(
+      await shop.run(
+        "docker exec wiki-web-1 sh -c 'echo $VERSION $(cat /notes/word /data/word /extra/word)'",
+      ),
+    ).toBe('2 a b c');
+  });
+
+  it('builds, and gives the name back to the former image unless the update is made', async () => {
+    const blog = new Application(host, 'blog');
+    const healthcheck = { test: '[ $$VERSION != sick ]', interval: '500ms', retries: 2 };
+    const app = { build: '.', stop_signal: 'SIGKILL', volumes: ['data:/data'], healthcheck };
+    const data = { driver: 'openebs:latest', driver_opts: { size: '64M' } };
+    const building = (version: string, command: string) => `
+      printf 'FROM lab\\nENV VERSION=${version}\\n' >Dockerfile
+      docker buildx version >/dev/null 2>&1 || export DOCKER_BUILDKIT=0
+      ${command}`;
+    const images = () => blog.run('docker images -q blog-app; docker images -q 0.openebs/held');
+    await blog.write({ 'compose.yaml': { services: { app }, volumes: { data } } });
+    await blog.run(building('first', 'docker compose up -d --build'));
+    const before = await images();
+    const update = 'docker openebs project update --yes';
+    expect((await blog.try(building('sick', update))).stdout).toContain('service app is unhealthy');
+    expect(await images()).toBe(before);
+    const check = `${update} --check 'docker compose -f compose.yaml up -d'`;
+    expect((await blog.try(building('second', check))).stdout).toContain('would mean the real project');
+    expect(await images()).toBe(before);
+    expect(await blog.run(building('second', update))).toContain('updated project blog');
+    expect(await blog.inside('app', 'echo $VERSION')).toBe('second');
+    expect(await blog.run(building('second', update))).toContain('up to date');
   });
 });
