@@ -108,7 +108,7 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
         cat /run/got/orders`);
     expect(listed).toContain('--snapshot mine');
     expect(await fetch('--snapshot mine')).toBe('second');
-    expect(await fetch(/ 10 B .*(--at \w+)/.exec(listed)?.[1] ?? listed)).toBe('the third');
+    expect(await fetch(/ 10 bytes .*(--at .*)/.exec(listed)![1]!)).toBe('the third');
   });
 
   it('comes back on a new host, with the set-up', async () => {
