@@ -75,8 +75,11 @@ const UNWRITTEN = { max_bytes: 64 * 2 ** 20, min_bytes: 16 * 2 ** 20, strict_lim
 const SLOW = { min_bytes: 0, max_bytes: 256 * 2 ** 10, strict_limit: 1 };
 const UNLIMITED = { strict_limit: 0, min_ratio: 0, max_ratio: 100 };
 
-/** Linux keeps up to a fifth of its memory unwritten. */
-const TIGHT_BYTES = Math.max(8 * 2 ** 30, totalmem() / 4);
+/**
+ * Linux keeps up to a fifth of its memory unwritten. And a volume can fill three quarters of what its balloon
+ * leaves it before that is resized (volumes/space/balloon-plan.ts), which is the next time that anybody asks.
+ */
+const TIGHT_BYTES = 4 * Math.max(8 * 2 ** 30, totalmem() / 4);
 
 /**
  * True if a balloon leaves its volume so little space that unwritten data matters.
