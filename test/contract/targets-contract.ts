@@ -66,7 +66,9 @@ export function describeTargets(ctx: Ctx, worldOf: () => TargetsWorld): void {
       await targets.ensure(ctx, idle);
       expect(await observe()).toMatchObject({ asleep: 'no', status: { state: 'ready' } });
       await targets.sleep(ctx, idle);
+      expect(await targets.list()).toContain(spec.volumeId);
       await targets.remove(ctx, spec.volumeId);
+      expect(await targets.list()).not.toContain(spec.volumeId);
       expect(await observe()).toMatchObject({ present: false, asleep: 'no', backingBytes: spec.sizeBytes });
     });
 

@@ -190,6 +190,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   };
 
   const targets: Targets = {
+    list: () => Promise.resolve([...world.targets.keys()]),
     observe: (_ctx, { volumeId }): Promise<TargetObservation> => {
       const present = world.targets.has(volumeId);
       return Promise.resolve({

@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { type RoleContainers, targetName } from '../roles/role-container.js';
+import { type RoleContainers, parseRoleName, targetName } from '../roles/role-container.js';
 import {
   findUsedName,
   hasLastWrite,
@@ -41,6 +41,10 @@ export function createTargets(options: TargetOptions): Targets {
   const keeper = new Keeper(options);
   const staleFiles: StaleFiles = new Map();
   return {
+    async list() {
+      const parsed = (await roles.list()).map(parseRoleName);
+      return parsed.flatMap((one) => (one?.role === 'target' ? [one.volumeId] : []));
+    },
     observe: (ctx, replica) => observeTarget(ctx, options, replica),
     readAdmission: (volumeId) => readAdmission(roles, volumeId),
     matches: (spec, observed, mayRest = false) => matchesSpec(options, spec, { ...observed, mayRest }),

@@ -37,6 +37,8 @@ export interface TargetSpec extends Replica {
 
 /** The targets of this host. Each serves one replica of a file pool to the initiator of its attachment. */
 export interface Targets {
+  /** Returns the IDs of their volumes. Works without the engine, and without the pools. */
+  list(): Promise<string[]>;
   /** Returns the state of a replica's target. Works without the engine. */
   observe(ctx: Ctx, replica: ReplicaKey): Promise<TargetObservation>;
   /**

@@ -14,19 +14,13 @@ import { WorkQueue } from '../../lib/work-queue.js';
 import { PLACEMENT_LOCK, type VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';
 import type { Standing } from '../records/adoption-records.js';
-import { isStoredOn, parseVolumeName, replicaOf, replicaOn } from '../records/volume.js';
+import { isStoredOn, parseVolumeName, replicaOf } from '../records/volume.js';
 import { isDuplicateNode, recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
 import { newRecordsOf, relocatedRecordsOf } from './adopted-records.js';
-import { decodeDescription, type Description, encodeDescription } from './description.js';
+import { encodeDescription } from './description.js';
+import { type Found, readPools } from './found.js';
 import { type Explanation, explainObstacle } from './obstacles.js';
 import { judgeFound, type Obstacle, type Verdict } from './verdict.js';
-
-/** A description in a pool of this host, whose volume the records do not place on this host. */
-interface Found extends Description {
-  readonly replica: ReplicaKey;
-  /** Missing until shared state has answered. */
-  obstacle?: Obstacle;
-}
 
 /** How long a call waits for a search. A disk that hangs must not stop the volumes of other pools. */
 const WAIT_MS = 5000;
@@ -38,8 +32,10 @@ export class Adoption {
   readonly #mutex = new KeyedMutex();
   readonly #searchOnce: () => Promise<void>;
   #found: readonly Found[] = [];
-  /** The record of the cluster at the last complete search. */
+  /** The record of the cluster at the last search that has ended. */
   #searchedFor: string | null = null;
+  /** The pools that the last search could not read completely, each with the reason. */
+  #unread: ReadonlyMap<string, unknown> = new Map();
 
   constructor(deps: VolumeDeps, work: VolumeWork) {
     this.#deps = deps;
@@ -71,7 +67,10 @@ export class Adoption {
    * after a recovery. Never rejects.
    */
   async untilSearched(ctx: Ctx): Promise<void> {
-    if (this.#searchedFor === this.#clusterRecord()) return;
+    if (this.#searchedFor !== this.#clusterRecord()) await this.#searchBriefly(ctx);
+  }
+
+  async #searchBriefly(ctx: Ctx): Promise<void> {
     const searching = this.#deps.records.cache.synced.then(this.#searchOnce);
     await unlessAborted(searching, withDeadline(ctx, WAIT_MS).signal).catch(() => undefined);
   }
@@ -83,27 +82,59 @@ export class Adoption {
   async rejectIfAwaited(ctx: Ctx, name: string): Promise<void> {
     if (this.#deps.records.readableVolume(name) !== null) return;
     await this.untilSearched(ctx);
-    const found = this.#found.find(({ obstacle, volume }) => volume.name === name && obstacle === undefined);
-    if (found === undefined) return;
+    await this.#rejectIfUnsearched(ctx, name);
+    const awaited = () =>
+      this.#found.find(({ obstacle, volume }) => volume.name === name && obstacle === undefined)?.replica
+        .pool;
+    const pool = awaited();
+    if (pool === undefined) return;
+    const text = `pool ${pool} has a volume ${name} that is not adopted yet`;
     await this.#searchOnce().catch((reason: unknown) => {
-      throw AppError.from(
-        reason,
-        'unavailable',
-        `pool ${found.replica.pool} has a volume ${name} that is not adopted yet`,
-      );
+      throw AppError.from(reason, 'unavailable', text);
     });
+    if (awaited() !== undefined && this.#unread.has(pool))
+      throw AppError.from(this.#unread.get(pool), 'unavailable', text);
+  }
+
+  /**
+   * A target without a record shows that this host had a volume, but only its pool has the name. Without such
+   * a target, a disk that fails stops no other volume.
+   */
+  async #rejectIfUnsearched(ctx: Ctx, name: string): Promise<void> {
+    if ((await this.#unsearchedVolumes()).length === 0) return;
+    if (this.#unread.size > 0) await this.#searchBriefly(ctx);
+    const ids = await this.#unsearchedVolumes();
+    if (ids.length === 0) return;
+    const pools = this.#unread.size > 0 ? `pool ${few([...this.#unread.keys()])}` : 'all its pools yet';
+    throw new AppError(
+      'unavailable',
+      `this host cannot read ${pools}, and ${name} may be one of its volumes without a record (${few(ids)}): bring the disk back, and try again. ` +
+        'If it is lost for good, remove the containers of these volumes as "docker openebs status" says',
+    );
+  }
+
+  async #unsearchedVolumes(): Promise<string[]> {
+    const { records, targets } = this.#deps;
+    if (!records.current || (this.#searchedFor === this.#clusterRecord() && this.#unread.size === 0))
+      return [];
+    const isKnown = (id: string) =>
+      records.hasRecordOf(id) || this.#found.some(({ volume }) => volume.id === id);
+    return (await targets.list()).filter((id) => !isKnown(id));
   }
 
   /**
    * Checks that the containers of this host do not mean another volume by this name. A host that was lost
    * must not write to what the others have restored from its backups.
-   * @throws `conflict`
+   * @throws `conflict`; `unavailable`
    */
   async rejectIfMistaken(ctx: Ctx, name: string): Promise<void> {
     const { node, records, targets } = this.#deps;
     const volume = records.volume(name);
     if (volume === null) return;
-    if (!isStoredOn(volume, node) && volume.lastUse?.node !== node) await this.untilSearched(ctx);
+    if (!isStoredOn(volume, node) && volume.lastUse?.node !== node) {
+      await this.untilSearched(ctx);
+      await this.#rejectIfUnsearched(ctx, name);
+    }
     for (const found of this.#found) {
       if (found.volume.name !== name || records.hasRecordOf(found.volume.id)) continue;
       // Without a target, it has come with a disk, and no container here has used it.
@@ -133,9 +164,8 @@ export class Adoption {
       const { isBeingTakenDown, records } = this.#deps;
       if (!records.current || isBeingTakenDown() || isDuplicateNode(this.#deps)) return;
       const cluster = this.#clusterRecord();
-      await this.#readPools(ctx);
       const failures: unknown[] = [];
-      for (const found of this.#found)
+      for (const found of await this.#readPools(ctx))
         await this.#settle(ctx, found).catch((reason: unknown) => failures.push(reason));
       this.#searchedFor = cluster;
       if (failures.length > 0) throw AppError.from(failures[0]);
@@ -193,23 +223,12 @@ export class Adoption {
       );
   }
 
-  /** Reads only the descriptions that the records do not explain, so it usually costs one listing a pool. */
-  async #readPools(ctx: Ctx): Promise<void> {
-    const { node, pools, records } = this.#deps;
-    const read = async (replica: ReplicaKey): Promise<Found[]> => {
-      const known = records.volumesById().get(replica.volumeId);
-      if (known && replicaOn(known, node)) return [];
-      try {
-        const text = (await pools.of(replica.pool).descriptions?.read(replica)) ?? null;
-        const description = decodeDescription(text, replica.volumeId);
-        return description ? [{ ...description, replica }] : [];
-      } catch (err) {
-        ctx.log.debug({ ...replica, err }, 'cannot read the description of a volume');
-        return [];
-      }
-    };
-    const listed = await pools.collect('host', async (pool) => pool.descriptions?.list() ?? []);
-    this.#found = (await Promise.all(listed.map(read))).flat();
+  /** Returns what it could read now. */
+  async #readPools(ctx: Ctx): Promise<Found[]> {
+    const { fresh, kept, unread } = await readPools(ctx, this.#deps, this.#found);
+    this.#found = [...fresh, ...kept];
+    this.#unread = unread;
+    return fresh;
   }
 
   async #settle(ctx: Ctx, found: Found): Promise<void> {
