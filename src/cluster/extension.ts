@@ -13,6 +13,8 @@ export interface CarriedKind {
   identify?(stored: Stored): string | undefined;
   /** Refuses a join if both sides have different settings with this name. Without it, the cluster's stays. */
   conflict?(name: string): string;
+  /** Returns the setting under another name, always the same. For a conflict that is newer than the join. */
+  rename?(stored: Stored): Stored;
   /**
    * Refuses a join for another reason than a name. Returns it with its remedy, or null.
    * @param brought the key of each setting of the joining host -> its `identityOf`

@@ -24,6 +24,7 @@ import { unchanged } from '../state/transaction.js';
 import { type ClusterRecords, conflictOf, readCluster } from './conflicts.js';
 import {
   bundlesOf,
+  identityOf,
   isOfKind,
   listerOf,
   recordsOf,
@@ -89,7 +90,10 @@ export async function writeCarried(ctx: Ctx, state: State, { carried, kinds, nod
   }
   for (const kind of kinds) {
     const present = cluster.entries.filter((entry) => isOfKind(entry, kind));
-    for (const stored of carried.filter((one) => isOfKind(one, kind) && cluster.get(one.key) === null))
+    const own = carried
+      .filter((one) => isOfKind(one, kind))
+      .map((one) => underFreeName(ctx, one, kind, cluster));
+    for (const stored of own.filter(({ key }) => cluster.get(key) === null))
       transactions.push({
         if: [unchanged(stored.key, null)],
         then: [{ put: stored.key, value: kind.adapt?.(stored, present) ?? stored.value }],
@@ -101,6 +105,22 @@ export async function writeCarried(ctx: Ctx, state: State, { carried, kinds, nod
         'unavailable',
         'this host is still writing its records to its new cluster: try again',
       );
+}
+
+function underFreeName(
+  ctx: Ctx,
+  stored: StoredRecord,
+  kind: CarriedKind,
+  cluster: ClusterRecords,
+): StoredRecord {
+  const rival = cluster.get(stored.key);
+  if (!kind.rename || rival === null || identityOf(rival, kind) === identityOf(stored, kind)) return stored;
+  const renamed = kind.rename(stored);
+  ctx.log.warn(
+    { from: stored.key, to: renamed.key },
+    'renamed a setting of this host, because the cluster has another one with its name',
+  );
+  return renamed;
 }
 
 function planVolume(bundle: VolumeBundle, node: string, cluster: ClusterRecords): Transaction {

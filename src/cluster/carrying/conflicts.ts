@@ -76,6 +76,12 @@ export function conflictOf(brought: BroughtVolume, node: string, cluster: Cluste
   return null;
 }
 
+/** False for a host that brings nothing that any cluster could refuse. */
+export function canConflict({ settings, volumes }: BroughtNames, kinds: readonly CarriedKind[]): boolean {
+  const refusable = kinds.filter((kind) => 'conflict' in kind || 'objection' in kind);
+  return volumes.length > 0 || settings.some((one) => refusable.some((kind) => isOfKind(one, kind)));
+}
+
 export interface JoinReview {
   /** Each refuses the join. */
   readonly conflicts: readonly string[];

@@ -5,16 +5,16 @@ import { isIP } from 'node:net';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
-import { readCluster, reviewJoin } from '../carrying/conflicts.js';
+import { canConflict, readCluster, reviewJoin } from '../carrying/conflicts.js';
 import { carriedKindsOf } from '../carrying/selection.js';
-import type { ClusterExtension } from '../extension.js';
+import type { CarriedKind, ClusterExtension } from '../extension.js';
 import type { LinkRoutes } from '../link/link.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
 import type { Certificates } from '../certificates/certificates.js';
 import { type Membership, urlsOf } from '../members/membership.js';
-import { recordPendingJoin } from '../rotation/pending-joins.js';
+import { recordPendingJoin, rejectOtherJoins } from '../rotation/pending-joins.js';
 import {
   BODY_LIMIT_BYTES,
   JOIN_PATH,
@@ -53,14 +53,17 @@ async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnsw
       'invalid_argument',
       'invalid join request: check that both hosts run the same version of the plugin',
     );
-  const { id, secret, attempt, node, hostname } = parsed.data;
+  const { id, secret, attempt, brought, node, hostname } = parsed.data;
   // The number of attempts is not limited: 192 bits cannot be guessed, and a limit would also block valid
   // tokens.
   await deps.tokens.check(ctx, id, secret);
   await rejectDuplicates(ctx, deps, parsed.data);
-  const notes = await rejectConflicts(ctx, deps, parsed.data);
+  const kinds = carriedKindsOf(deps.extensions ?? [], node);
+  const alone =
+    brought && canConflict(brought, kinds) ? await rejectOtherJoins(ctx, deps.state, node) : undefined;
+  const notes = await rejectConflicts(ctx, deps.state, kinds, parsed.data);
   await deps.tokens.use(ctx, id, attempt);
-  await recordPendingJoin(ctx, deps.state, parsed.data);
+  await recordPendingJoin(ctx, deps.state, parsed.data, alone);
   ctx.log.info({ node, hostname }, 'a host joins the cluster');
   return { ...(await describeCluster(ctx, deps)), ...(notes && { notes }) };
 }
@@ -68,11 +71,11 @@ async function accept(ctx: Ctx, deps: JoinDeps, body: unknown): Promise<JoinAnsw
 /** Returns the notes for the joining host, or null if it brings nothing. */
 async function rejectConflicts(
   ctx: Ctx,
-  { extensions = [], state }: JoinDeps,
+  state: State,
+  kinds: readonly CarriedKind[],
   { brought, node }: JoinRequestBody,
 ): Promise<readonly string[] | null> {
   if (brought === undefined) return null;
-  const kinds = carriedKindsOf(extensions, node);
   const { conflicts, notes } = reviewJoin(brought, node, kinds, await readCluster(ctx, state, kinds));
   if (conflicts.length === 0) return notes;
   const more = conflicts.length - MAX_CONFLICTS;

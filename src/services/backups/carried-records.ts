@@ -9,6 +9,13 @@ const repositories: CarriedKind = {
   identify: (stored) => repositoryRecord.decodeOrNull(stored)?.id,
   conflict: (name) =>
     `the cluster has another repository ${name}: run "docker openebs backup repo rm --force ${name}" on the joining host, which deletes no backup, and add it under another name`,
+  // Its record may be the only place with the password.
+  rename(stored) {
+    const record = repositoryRecord.decodeOrNull(stored);
+    if (record === null) return stored;
+    const name = `${record.name.slice(0, 54)}-${record.id.slice(0, 8)}`;
+    return { key: backupKeys.repository(name), value: repositoryRecord.encode({ ...record, name }) };
+  },
   note: 'schedules of this host that name no repository now use the default one of the cluster: "docker openebs backup repo ls"',
   // The cluster keeps its default. Ranks can be negative.
   adapt(stored, present) {

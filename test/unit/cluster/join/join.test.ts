@@ -110,6 +110,35 @@ async function addPeer(node: string, address: string, alive: boolean): Promise<v
   await state.transact(ctx, { if: [], then });
 }
 
+describe('hosts that join at the same time', () => {
+  const withVolume = (number: number): Partial<Joining> => ({
+    node: `n${String(number)}`,
+    advertise: `10.0.0.${String(number)}`,
+    brought: {
+      volumes: [{ id: `v${String(number)}`, name: 'db', pool: 'default', generation: 1 }],
+      settings: [],
+    },
+  });
+
+  it('come one after the other if they bring names', async () => {
+    const token = await newToken(2);
+    const answers = await Promise.allSettled([ask(token, withVolume(2)), ask(token, withVolume(3))]);
+    expect(answers.map(({ status }) => status).toSorted()).toEqual(['fulfilled', 'rejected']);
+    const [first, second] = answers[0].status === 'fulfilled' ? [2, 3] : [3, 2];
+    await expect(ask(token, withVolume(second))).rejects.toThrow(/host two is joining.*repeat the command/);
+    await ask(token, withVolume(first));
+    await addPeer(`n${String(first)}`, `10.0.0.${String(first)}`, true);
+    await expect(ask(token, withVolume(second))).resolves.toMatchObject({ cluster: 'c1' });
+  });
+
+  it('do not wait if they bring none', async () => {
+    const token = await newToken(2);
+    await ask(token, withVolume(2));
+    const brought = { volumes: [], settings: [{ key: keys.notification('ntfy'), identity: '' }] };
+    await expect(ask(token, { ...withVolume(3), brought })).resolves.toMatchObject({ cluster: 'c1' });
+  });
+});
+
 describe('a host that asks to join', () => {
   it('gets the ID, authority and addresses of the cluster, and counts towards the limit of its token', async () => {
     const token = await newToken(2);

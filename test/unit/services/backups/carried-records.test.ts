@@ -1,8 +1,11 @@
-/** A join between two sides with different defaults for backups. Each side is a cluster in memory. */
+/** A join between two sides with their own settings for backups. Each side is a cluster in memory. */
 import { expect, it } from 'vitest';
+import { writeCarried } from '../../../../src/cluster/carrying/arrival.js';
 import { readCluster, reviewJoin } from '../../../../src/cluster/carrying/conflicts.js';
 import { listerOf, namesOf, selectCarried } from '../../../../src/cluster/carrying/selection.js';
 import { carriedKinds } from '../../../../src/services/backups/carried-records.js';
+import { backupKeys } from '../../../../src/services/backups/records.js';
+import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import { BackupPlugins } from '../../../fakes/services/backups/backup-plugins.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -56,4 +59,19 @@ it.each([
   ['a cluster without backups', 'backup=daily:3', null],
 ])('accepts %s', async (_what, own, theirs) => {
   expect(await conflictsOf(await startSide('nas', own), await startSide('cloud', theirs))).toEqual([]);
+});
+
+it('keeps a repository whose name the cluster has taken since the join, once', async () => {
+  const { memory } = await startSide('nas', '');
+  const stored = async () =>
+    repositoryRecord.decodeAll((await memory.range(ctx, backupKeys.repositories)).entries);
+  const [theirs] = await stored();
+  const own = { ...theirs!, id: 'e'.repeat(64), password: 'only here' };
+  const carried = [{ key: backupKeys.repository('nas'), value: repositoryRecord.encode(own) }];
+  await writeCarried(ctx, memory, { carried, kinds, node: 'new' });
+  await writeCarried(ctx, memory, { carried, kinds, node: 'new' });
+  expect(await stored()).toMatchObject([
+    theirs,
+    { name: 'nas-eeeeeeee', password: 'only here', rank: theirs!.rank + 1 },
+  ]);
 });
