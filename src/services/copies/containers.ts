@@ -7,16 +7,18 @@ import type { ContainerSummary, Volume } from '../../docker/shapes.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import type { CopyDeps } from './deps.js';
 import { closeBridge } from './isolation/network.js';
-import { COPY_LABEL, type CopyRecord } from './record.js';
+import { COPY_LABEL, type CopyRecord, trialNameOf } from './record.js';
 
 /**
  * Removes them, also those that the user has added to its Compose file. The name of the project is not
- * enough: the user may have started another directory under that name.
+ * enough: the user may have started another directory under that name. That of a trial is random.
  */
 export async function removeContainers(ctx: Ctx, engine: DockerClient, copy: CopyRecord): Promise<void> {
-  const { directory, id, name } = copy;
+  const { directory, id, name, original } = copy;
   const isOwn = ({ Labels }: ContainerSummary) =>
-    Labels[COPY_LABEL] === id || composeSourceOf(Labels).directory === directory;
+    name === trialNameOf(original, id) ||
+    Labels[COPY_LABEL] === id ||
+    composeSourceOf(Labels).directory === directory;
   const containers = (await engine.list(ctx, 'containers', projectFilter(name))).filter(isOwn);
   await Promise.all(containers.map(({ Id }) => engine.stopContainer(ctx, Id)));
   await Promise.all(containers.map(({ Id }) => engine.remove(ctx, 'containers', Id)));

@@ -4,11 +4,13 @@ import { type Fact, facts } from '../../../cli/output/table.js';
 import { only } from '../../../lib/json.js';
 import { few } from '../../../lib/text.js';
 import type { NewCopy } from '../copies.js';
+import { trialNameOf } from '../record.js';
 import type { Outcome } from '../update-checks.js';
 import { bringUp, type UpResult } from './bring-up.js';
+import { runCheck } from './check.js';
 import { COPY_TIMEOUT_MS } from './clone.js';
 import { factsOnLimits, factsOnPorts, OPEN_NETWORK } from './describe.js';
-import { composeOf, indented, run } from './docker.js';
+import { composeOf, indented } from './docker.js';
 import { type Lease, REMOVAL_TIMEOUT_MS } from './lease.js';
 import { expectationsOf, type NextVersion } from './next-version.js';
 
@@ -37,7 +39,7 @@ export async function runTrial(context: CommandContext, lease: Lease, request: T
   const { admin } = context;
   const { id } = lease;
   const { allowNetwork: allowsNetwork, keep, maxHoldMs, next, project, without } = request;
-  const name = `${project.slice(0, 80)}-trial-${id.slice(0, 4)}`;
+  const name = trialNameOf(project, id);
   printProgress(context, `trying the update on a copy, ${name}`);
   const wanted = { id, project, name, next: next.model, allowsNetwork, maxHoldMs, without };
   const copy = await admin.post('/v1/copies', wanted, COPY_TIMEOUT_MS);
@@ -58,17 +60,9 @@ async function startAndCheck(
   const result = await bringUp(context, project, request);
   if (result.failures.length > 0 || check === undefined) return result;
   printProgress(context, 'running the check');
-  const variables = [
-    `COMPOSE_PROJECT_NAME=${copy.name}`,
-    `COMPOSE_FILE=${project.source.files.join()}`,
-    ...copy.ports.map(
-      ({ published, service, target }) =>
-        `PORT_${service.toUpperCase().replaceAll(/\W/g, '_')}_${String(target)}=${String(published)}`,
-    ),
-  ];
   const timeout = AbortSignal.timeout(timeoutMs);
   const limited = { signal: AbortSignal.any([signal, timeout]) };
-  const { isOk, lastLines } = await run('env', [...variables, 'sh', '-c', check], limited);
+  const { isOk, lastLines } = await runCheck(copy, check, limited);
   signal.throwIfAborted();
   if (isOk) return result;
   const failure = timeout.aborted ? 'the check has not ended in time' : 'the check has failed';

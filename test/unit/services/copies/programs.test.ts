@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { runCheck } from '../../../../src/services/copies/cli/check.js';
 import { asItsUserRunsIt, compose } from '../../../../src/services/copies/cli/docker.js';
 
 const { signal } = new AbortController();
@@ -34,4 +35,20 @@ it("gives Compose the project's HOME and PWD, and the caller's settings of Docke
       .filter((line) => /^(HOME|PWD|DOCKER_CONFIG)=/.test(line))
       .toSorted(),
   ).toEqual(['DOCKER_CONFIG=/root/.docker', 'HOME=/home/anna', 'PWD=/home/anna/shop']);
+});
+
+it.each([
+  ['docker compose exec app test -f /x', 'trial /trial/compose.yaml compose exec app test -f /x'],
+  ['docker ps -f name=x', '/trial/compose.yaml ps -f name=x'],
+  ['docker compose -f compose.yaml run tests', 'would mean the real project'],
+  ['docker compose --ansi never --project-name=shop up', 'would mean the real project'],
+])('lets a check reach only the copy with Compose: %s', async (check, printed) => {
+  fakeDocker('echo $COMPOSE_PROJECT_NAME $COMPOSE_FILE "$@"');
+  vi.stubEnv('COMPOSE_PROJECT_NAME', 'shop');
+  const { isOk, lastLines } = await runCheck({ name: 'trial', directory: '/trial', ports: [] }, check, {
+    signal,
+  });
+  expect([isOk, lastLines]).toEqual(
+    printed.includes('/trial') ? [true, [printed]] : [false, [expect.stringContaining(printed)]],
+  );
 });

@@ -189,6 +189,12 @@ it('asks before a copy gets a network, and then calls nothing unchanged', async 
   expect(printed).not.toMatch(/unchanged|nothing was changed/);
 });
 
+it('removes each container that has the name of the trial', async () => {
+  onUp = (name) => composeUp(cluster, { name, image: 'tests', mounts: [] }).then(() => []);
+  await update('--dry-run');
+  expect([...cluster.dockers.one.containers.keys()].join()).not.toContain('trial');
+});
+
 it('takes no data back by itself if the real update fails', async () => {
   onUp = (project) => (project === 'shop' ? ['service app is unhealthy'] : []);
   await expect(update()).rejects.toThrow(
