@@ -39,7 +39,7 @@ export const removedCopiesJson = orPlan(removedJson);
 
 export const updatedProjectJson = object({
   project: string,
-  result: enumOf('up to date', 'trial failed', 'trial passed', 'updated', 'update failed'),
+  result: enumOf('up to date', 'trial failed', 'trial passed', 'not tried', 'updated', 'update failed'),
   changes: list(object({ service: string, what: message })),
   notTried: leftOut,
   failures: messages,

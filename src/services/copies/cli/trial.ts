@@ -43,7 +43,11 @@ export async function runTrial(context: CommandContext, lease: Lease, request: T
   printProgress(context, `trying the update on a copy, ${name}`);
   const wanted = { id, project, name, next: next.model, allowsNetwork, maxHoldMs, without };
   const copy = await admin.post('/v1/copies', wanted, COPY_TIMEOUT_MS);
-  if (copy.services.length === 0) return { copy, isKept: false, failures: [], details: [], outcomes: [] };
+  if (copy.services.length === 0) {
+    const failures =
+      request.check === undefined ? [] : ['the check cannot run, because no service is in the copy'];
+    return { copy, isKept: false, failures, details: [], outcomes: [] };
+  }
   const result = await startAndCheck(context, lease, copy, request);
   await admin.post(keep ? '/v1/copies/keep' : '/v1/copies/remove', { name, id }, REMOVAL_TIMEOUT_MS);
   return { ...result, copy, isKept: keep };

@@ -128,6 +128,7 @@ class Update {
     const maxHoldMs = await confirmCost(context, name, options);
     const trial = await runTrial(context, this.#lease, { ...options, project: name, next, maxHoldMs });
     this.#trial = trial;
+    const isTried = trial.copy.services.length > 0;
     printVerdict(context, trial, options);
     printLines(context, warnings);
     if (trial.failures.length > 0) {
@@ -137,19 +138,19 @@ class Update {
       );
       const notes = [
         ...trial.failures,
-        ...(options.allowNetwork ? [] : [NO_NETWORK]),
-        ...(trial.isKept ? [] : ['To look into the copy, add --keep']),
+        ...(options.allowNetwork || !isTried ? [] : [NO_NETWORK]),
+        ...(trial.isKept || !isTried ? [] : ['To look into the copy, add --keep']),
       ];
       return this.#output('trial failed', `the trial has failed, and ${unchanged}`, {
         failures: trial.failures,
         notes,
       });
     }
-    const verdict =
-      trial.copy.services.length > 0
-        ? `the trial has passed${this.#exceptions()}`
-        : 'no service can run in a copy, so nothing was tried';
-    if (options.dryRun) return this.#output('trial passed', `${verdict}; ${unchanged}`);
+    const verdict = isTried
+      ? `the trial has passed${this.#exceptions()}`
+      : 'no service can run in a copy, so nothing was tried';
+    if (options.dryRun)
+      return this.#output(isTried ? 'trial passed' : 'not tried', `${verdict}; ${unchanged}`);
     printLines(context, [verdict]);
     await requireConsent(context, options, consent);
     return this.#apply(next);

@@ -195,6 +195,12 @@ it('removes each container that has the name of the trial', async () => {
   expect([...cluster.dockers.one.containers.keys()].join()).not.toContain('trial');
 });
 
+it('passes neither a check nor a trial if no service is in the copy', async () => {
+  await expect(update('--yes --without app --check true')).rejects.toThrow('the check cannot run');
+  expect(await update('--dry-run --without app --format json')).toContain('"not tried"');
+  expect([started, hasNewImage()]).toEqual([[], false]);
+});
+
 it('takes no data back by itself if the real update fails', async () => {
   onUp = (project) => (project === 'shop' ? ['service app is unhealthy'] : []);
   await expect(update()).rejects.toThrow(
