@@ -84,7 +84,10 @@ export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
       handle: (request) => readVersions(ctx, engine, parseProjectName(request.project), request.references),
     }),
     post('/v1/updates/outcomes', {
-      input: z.strictObject({ project, expected: z.record(z.string(), z.enum(['job', 'daemon', 'either'])) }),
+      input: z.strictObject({
+        project,
+        expected: z.record(z.string(), z.enum(['job', 'daemon', 'either', 'job or healthy'])),
+      }),
       handle: async (request) => ({
         outcomes: await readOutcomes(ctx, engine, parseProjectName(request.project), request.expected),
       }),

@@ -53,8 +53,9 @@ export async function readVersions(
  * - `job`: it must end without an error, however long it runs.
  * - `daemon`: it must keep running.
  * - `either`: it is new, so it may do both.
+ * - `job or healthy`: it is new, and only a health check of its image could show that it is no job.
  */
-export type Expectation = 'job' | 'daemon' | 'either';
+export type Expectation = 'job' | 'daemon' | 'either' | 'job or healthy';
 
 /** How a container has come up. */
 export interface Outcome {
@@ -100,7 +101,8 @@ export async function readOutcomes(
     if (starting.includes(container) && member.RestartCount > 0)
       return { ...outcome('starting'), fault: 'keeps restarting' };
     if (starting.includes(container) || expected[service] === 'job') return outcome('starting');
-    return outcome(unchecked.includes(container) ? 'unchecked' : 'healthy');
+    if (!unchecked.includes(container)) return outcome('healthy');
+    return outcome(expected[service] === 'job or healthy' ? 'starting' : 'unchecked');
   });
 }
 

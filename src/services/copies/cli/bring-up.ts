@@ -48,7 +48,13 @@ export async function bringUp(
   const late = `has not come up within ${formatDuration(timeoutMs)}`;
   const culprits = culpritsOf(outcomes, timeout.aborted);
   const details = (await Promise.all(culprits.map((one) => lastLinesOf(one, request)))).flat();
-  const failures = new Set(culprits.map(({ fault = late, service }) => `service ${service} ${fault}`));
+  const lateOf = (service: string) =>
+    expected[service] === 'job or healthy'
+      ? `has not ended within ${formatDuration(timeoutMs)}: unless it is a job, give it "restart: always" or a health check`
+      : late;
+  const failures = new Set(
+    culprits.map(({ fault, service }) => `service ${service} ${fault ?? lateOf(service)}`),
+  );
   if (failures.size > 0) return { failures: [...failures], details, outcomes };
   if (!up.isOk) {
     const failure = timeout.aborted ? `it ${late}` : '"docker compose up" has failed';

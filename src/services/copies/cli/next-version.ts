@@ -5,6 +5,7 @@ import { asObject, asText, type JsonObject, mapTexts, parseJson } from '../../..
 import { splitLines, splitPair } from '../../../lib/text.js';
 import { servicesOf } from '../../projects/cli/front.js';
 import type { Service } from '../../projects/front.js';
+import type { Present } from '../update-hazards.js';
 import type { Pull } from '../pulls.js';
 import type { Expectation, ServiceContainer, Versions } from '../update-checks.js';
 import { type Compose, compose, indented, type RunOptions } from './docker.js';
@@ -174,8 +175,10 @@ export async function takeBackPull(
 
 export async function findChanges(
   { source }: Compose,
-  { containers, images, services }: NextVersion,
+  { containers: existing, images, services }: NextVersion,
+  { removed }: Present,
 ): Promise<Change[]> {
+  const containers = [...existing, ...removed];
   const files = [...source.files, ...source.envFiles, `${source.directory}/.env`];
   const times = await Promise.all(
     files.map((file) =>
@@ -210,7 +213,9 @@ export function expectationsOf({ containers, model, services }: NextVersion): Re
     const state = containers.find(({ service }) => service === name)?.state;
     const mayEnd = !['always', 'unless-stopped'].includes(asText(serviceIn(model, name)['restart']));
     if (isAwaited(name) || (state === 'ended' && mayEnd && hasRunning)) return 'job';
-    return state === 'running' ? 'daemon' : 'either';
+    if (state === 'running') return 'daemon';
+    const hasPorts = ['ports', 'expose'].some((key) => key in serviceIn(model, name));
+    return mayEnd && !hasPorts && (hasRunning || state === undefined) ? 'job or healthy' : 'either';
   };
   // After `compose stop`, each daemon has ended too.
   const hasRunning = containers.some(({ state }) => state === 'running');

@@ -108,8 +108,10 @@ class Update {
   async #run(): Promise<Output<Report>> {
     const [context, project, options] = [this.#context, this.#project, this.#options];
     const { name } = project;
+    const present = await context.admin.post('/v1/updates/present', { project: name }, SLOW_MS);
+    requireShellVariables(context, name, present);
     const next = await this.#fetch();
-    this.#changes = await findChanges(project, next);
+    this.#changes = await findChanges(project, next, present);
     if (this.#changes.length === 0) return this.#output('up to date', `project ${name} is up to date`);
     printLines(
       context,
@@ -159,8 +161,6 @@ class Update {
   async #fetch(): Promise<NextVersion> {
     const [context, lease, project] = [this.#context, this.#lease, this.#project];
     await requireCompose(lease);
-    const present = await context.admin.post('/v1/updates/present', { project: project.name }, SLOW_MS);
-    requireShellVariables(context, project.name, present);
     const before = await readNextVersion(context, project, lease);
     const pull = pullOf(project.name, before, this.#options.noPull);
     lease.atEnd(async () => {

@@ -32,6 +32,8 @@ it('judges a container by its state, and by what its service is meant to do', as
   expect(await judge('daemon', 1, {}, 2)).toBe('starting: keeps restarting');
   expect(await judge('daemon', 1, { Running: false })).toBe('failed: has exited');
   expect(await judge('either', 1, { Running: false })).toBe('ended');
+  expect(await judge('job or healthy', 600, {})).toBe('starting');
+  expect(await judge('job or healthy', 1, { Health: { Status: 'healthy' } })).toBe('healthy');
   expect(await judge('job', 600, {})).toBe('starting');
   expect(await judge('job', 600, { Running: false, ExitCode: 3 })).toBe('failed: has exited with code 3');
   expect(await judge('job', 0, { Running: false, StartedAt: '0001-01-01T00:00:00Z' })).toBe('waiting');

@@ -201,6 +201,25 @@ it('passes neither a check nor a trial if no service is in the copy', async () =
   expect([started, hasNewImage()]).toEqual([[], false]);
 });
 
+it('does not take a job whose container was pruned for a new service', async () => {
+  await composeUp(cluster, { mounts: ['db:/data'], otherServices: { migrate: { image: 'app:1' } } });
+  const engine = cluster.dockers.one;
+  const { Labels } = engine.containers.get('shop-app')!.spec;
+  const spec = { Image: 'app:1', Labels: { ...Labels, 'com.docker.compose.service': 'migrate' } };
+  await engine.createAsUser(ctx, 'containers', 'shop-migrate', spec);
+  await cluster.openebs('project inspect shop');
+  await engine.remove(ctx, 'containers', 'shop-migrate');
+  const same = {
+    image: 'app:1',
+    hash: Labels![HASH_LABEL]!,
+    hasComparableHash: true,
+    isDefault: true,
+    copiedPaths: [],
+  };
+  vi.mocked(deployment.servicesOf).mockResolvedValue(['app', 'migrate'].map((name) => ({ ...same, name })));
+  expect(await update('--no-pull')).toContain('up to date');
+});
+
 it('takes no data back by itself if the real update fails', async () => {
   onUp = (project) => (project === 'shop' ? ['service app is unhealthy'] : []);
   await expect(update()).rejects.toThrow(
@@ -216,6 +235,7 @@ it('waits for the end of a job, and takes the end of a daemon for a failure', ()
     seed: {},
     stopped: { restart: 'unless-stopped' },
     added: {},
+    server: { ports: [] },
   };
   const states = { web: 'running', seed: 'ended', stopped: 'ended' } as const;
   const next = stub<NextVersion>({
@@ -228,6 +248,7 @@ it('waits for the end of a job, and takes the end of a daemon for a failure', ()
     awaited: 'job',
     seed: 'job',
     stopped: 'either',
-    added: 'either',
+    added: 'job or healthy',
+    server: 'either',
   });
 });
