@@ -18,6 +18,7 @@ import { hasNoData, MAX_DIRECTORY_BYTES, type Place, type SavedVolume } from '..
 import type { CopyDeps } from '../deps.js';
 import type { Origin } from '../origin.js';
 import { type CopyRecord, restoredPathOf } from '../record.js';
+import { findSocket } from './sockets.js';
 
 /** A mount of a container of the copy. */
 export interface CopyMount extends Omit<SpecMount, 'type'> {
@@ -69,6 +70,7 @@ export class StandIns {
   /** What has data in the original, and none in the copy. */
   readonly emptied = new Set<string>();
   readonly #emptyKeys = new Map<string, string>();
+  readonly #sockets = new Map<string, Promise<string | null>>();
   readonly #deps: CopyDeps;
   readonly #origin: Origin;
   readonly #site: Site;
@@ -140,8 +142,14 @@ export class StandIns {
   async #ofLargePath(ctx: Ctx, mount: SpecMount): Promise<readonly CopyMount[] | Blocked> {
     const real = (await this.#deps.userDisk.targetOf(mount.source)) ?? mount.source;
     if (hasNoData(real)) return { blocker: `it mounts ${real} of its host` };
-    const all = [this.#original('original path', mount)];
     const inside = this.#site.mountpoints.filter((one) => one !== real && isWithin(one, real));
+    const socket = await this.#socketIn(
+      ctx,
+      mount.source,
+      inside.map((one) => path.relative(real, one)),
+    );
+    if (socket !== null) return { blocker: `it would reach the original through ${socket}` };
+    const all = [this.#original('original path', mount)];
     for (const inner of inside.filter((one) => !inside.some((other) => one.startsWith(`${other}/`)))) {
       const below = (top: string) => path.join(top, path.relative(real, inner));
       const more = await this.#ofPath(ctx, {
@@ -153,6 +161,18 @@ export class StandIns {
       all.push(...more);
     }
     return all;
+  }
+
+  #socketIn(ctx: Ctx, source: string, skipped: readonly string[]): Promise<string | null> {
+    const search =
+      this.#sockets.get(source) ??
+      findSocket(ctx, this.#deps, source, skipped).catch((reason: unknown) => {
+        // Such as a share that root may not read.
+        if (hasCode(reason, 'conflict')) return null;
+        throw reason;
+      });
+    this.#sockets.set(source, search);
+    return search;
   }
 
   #original(kind: CopyMount['kind'], mount: SpecMount): CopyMount {

@@ -1,5 +1,7 @@
 /** From a service as `docker compose config` prints it to that service in the Compose file of a copy. */
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished } from 'vitest';
@@ -267,5 +269,16 @@ it('gives a new container the anonymous volume of its predecessor, as Compose do
   const containers = [stub<Origin['containers'][number]>({ service: 'web', spec })];
   expect((await copyOf({ web: {} }, { containers })).web?.['volumes']).toEqual([
     { type: 'volume', source: 'staging_db-abcd1234', target: '/declared' },
+  ]);
+});
+
+it('leaves a service out that would reach a socket in a large directory', async () => {
+  write('srv/big/run/large', Buffer.alloc(2 ** 21));
+  const server = createServer().listen(join(root, 'srv/big/run/db'));
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const { plan } = await copyOf({ app: { image: 'app:2', volumes: [bind('/srv/big', '/big')] } });
+  expect(plan.leftOut).toEqual([
+    { service: 'app', why: 'it would reach the original through /srv/big/run/db' },
   ]);
 });
