@@ -79,6 +79,12 @@ export function copyRoutes(ctx: Ctx, deps: CopyDeps, copies: Copies) {
       input: z.strictObject({ id, pull: pullShape }),
       handle: (request) => copies.pulls.end(ctx, request.id, request.pull),
     }),
+    post('/v1/updates/end-trial', {
+      input: z.strictObject({ id }),
+      handle(request) {
+        copies.endTrial(request.id);
+      },
+    }),
     post('/v1/updates/versions', {
       input: z.strictObject({ project, references: z.array(z.string()).readonly() }),
       handle: (request) => readVersions(ctx, engine, parseProjectName(request.project), request.references),

@@ -30,6 +30,7 @@ import { choosePorts } from './ports.js';
 import { Pulls } from './pulls.js';
 import type { CopyRecord } from './record.js';
 import type { CopyRequest } from './request.js';
+import { TrialSpace } from './trial-space.js';
 import { cloneVolumes, removeVolumes, restoreVolume } from './volumes.js';
 
 /** A new copy, which does not run yet. It has no secrets. */
@@ -45,6 +46,7 @@ const ROOT = { uid: 0, gid: 0 };
 export class Copies {
   readonly pulls: Pulls;
   readonly #deps: CopyDeps;
+  readonly #space: TrialSpace;
   readonly #leases = new Leases();
   /** By the name of a copy. */
   readonly #locks = new KeyedMutex();
@@ -53,6 +55,7 @@ export class Copies {
 
   constructor(life: Ctx, deps: CopyDeps) {
     this.#deps = deps;
+    this.#space = new TrialSpace(life, deps);
     this.pulls = new Pulls(deps);
     this.#queue = new WorkQueue(life, {
       what: 'remove a copy whose command has ended',
@@ -86,6 +89,15 @@ export class Copies {
     const signals = [caller.signal, ...(isPreview ? [] : [this.#leases.signalOf(id)])];
     const ctx = { ...caller, signal: AbortSignal.any(signals) };
     return this.#locks.run(parseProjectName(name), ctx.signal, () => this.#create(ctx, request, origin));
+  }
+
+  /**
+   * Call it when a trial has its result, before its copy is kept or removed.
+   * @throws `no_space` if the plugin has stopped the trial
+   */
+  endTrial(id: string): void {
+    const shortage = this.#space.end(id);
+    if (shortage) throw shortage;
   }
 
   /** Lets a copy outlast its lease. */
@@ -122,6 +134,7 @@ export class Copies {
     const leftMs = this.#leases.leftMs(id);
     if (leftMs > 0) return leftMs;
     this.#leases.end(id);
+    this.#space.end(id);
     const copy = (await this.#deps.store.all()).find((one) => one.id === id);
     await settleAll([
       this.pulls.end(ctx, id),
@@ -181,6 +194,7 @@ export class Copies {
     const cloning = cloneVolumes(ctx, deps, { clones: plan.clones, copy, maxHoldMs, parts });
     await settleAll([cloning, write()]);
     if (restoration) await restoreVolume(ctx, deps, copy, restoration);
+    if (request.next && !ctx.signal.aborted) this.#space.watch(copy);
     return result;
   }
 

@@ -49,6 +49,7 @@ export async function runTrial(context: CommandContext, lease: Lease, request: T
     return { copy, isKept: false, failures, details: [], outcomes: [] };
   }
   const result = await startAndCheck(context, lease, copy, request);
+  await admin.post('/v1/updates/end-trial', { id });
   await admin.post(keep ? '/v1/copies/keep' : '/v1/copies/remove', { name, id }, REMOVAL_TIMEOUT_MS);
   return { ...result, copy, isKept: keep };
 }

@@ -11,7 +11,9 @@ import { Pulls } from '../../../../src/services/copies/pulls.js';
 import * as deployment from '../../../../src/services/projects/cli/deployment.js';
 import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
+import { DISK_BYTES } from '../../../fakes/pool.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 
 let cluster: CopyPlugins;
@@ -218,6 +220,20 @@ it('does not take a job whose container was pruned for a new service', async () 
   };
   vi.mocked(deployment.servicesOf).mockResolvedValue(['app', 'migrate'].map((name) => ({ ...same, name })));
   expect(await update('--no-pull')).toContain('up to date');
+});
+
+it('stops a trial when half of the free space is gone, and keeps nothing of it', async () => {
+  onUp = async (name) => {
+    await composeUp(cluster, { name, image: 'tests', mounts: [] });
+    cluster.world.otherBytes = 0.6 * DISK_BYTES;
+    await eventually(() => {
+      expect(cluster.dockers.one.containers.has(`${name}-app`)).toBe(false);
+    });
+    return [];
+  };
+  await expect(update('--yes --keep')).rejects.toThrow('a trial takes at most half of it');
+  expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
+  expect(await cluster.openebs('volume ls -q')).toBe('db\n');
 });
 
 it('takes no data back by itself if the real update fails', async () => {
