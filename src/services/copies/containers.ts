@@ -7,7 +7,8 @@ import type { ContainerSummary, Volume } from '../../docker/shapes.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
 import type { CopyDeps } from './deps.js';
 import { closeBridge } from './isolation/network.js';
-import { COPY_LABEL, type CopyRecord, trialNameOf } from './record.js';
+import { COPY_LABEL, type CopyRecord } from './record.js';
+import { trialNameOf } from './trial-name.js';
 
 /**
  * Removes them, also those that the user has added to its Compose file. The name of the project is not

@@ -51,10 +51,6 @@ export function restoredPathOf({ directory }: Pick<CopyRecord, 'directory'>): st
   return path.join(directory, 'restored');
 }
 
-export function trialNameOf(project: string, id: string): string {
-  return `${project.slice(0, 80)}-trial-${id.slice(0, 4)}`;
-}
-
 const SUFFIX = '.json';
 
 export class CopyStore {

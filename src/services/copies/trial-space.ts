@@ -28,17 +28,17 @@ export class TrialSpace {
     this.#trials.set(copy.id, trial);
     const ctx = { ...this.#life, signal: AbortSignal.any([this.#life.signal, trial.end.signal]) };
     const volumes = copy.volumes.flatMap((name) => records.volume(name) ?? []);
-    const near = volumes.filter((one) => storingNode(one) === node || pools.of(poolOf(one)).isRemote);
+    const near = volumes.filter((one) => storingNode(one) === node || poolOf(pools, one).isRemote);
     const untilAborted = async ({ signal }: Ctx) => {
       if (!signal.aborted) await once(signal, 'abort');
       signal.throwIfAborted();
     };
-    for (const name of new Set(near.map(poolOf))) {
+    for (const name of new Set(near.map((one) => poolOf(pools, one).name))) {
       const space = { pool: pools.of(name), host: records.nodeName(node), bytes: 0, rule: RULE };
       takingHalfOfPool(ctx, space, untilAborted)
         .catch(async (reason: unknown) => {
           if (!hasCode(reason, 'no_space')) throw reason;
-          trial.shortage = reason as AppError;
+          trial.shortage = reason;
           await removeContainers(ctx, engine, copy);
         })
         .catch((err: unknown) => {

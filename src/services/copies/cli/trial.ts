@@ -4,7 +4,7 @@ import { type Fact, facts } from '../../../cli/output/table.js';
 import { only } from '../../../lib/json.js';
 import { few } from '../../../lib/text.js';
 import type { NewCopy } from '../copies.js';
-import { trialNameOf } from '../record.js';
+import { trialNameOf } from '../trial-name.js';
 import type { Outcome } from '../update-checks.js';
 import { bringUp, type UpResult } from './bring-up.js';
 import { runCheck } from './check.js';
