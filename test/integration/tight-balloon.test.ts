@@ -1,4 +1,4 @@
-/** When a volume needs a limit of its unwritten data. An empty file system in memory stands for the volume. */
+/** When a volume needs a limit of its unwritten data. A file system in memory stands for the volume. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
