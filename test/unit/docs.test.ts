@@ -172,6 +172,19 @@ describe('the documentation', () => {
     expect(advised.length).toBeGreaterThan(100);
     expect([...new Set(advised)].filter(isRefused)).toEqual([]);
   });
+
+  it('quotes messages exactly as the code writes them', () => {
+    const files = [...globSync('src/**/*.ts'), ...globSync('plugin/roles/{*.pm,*.c,openebs-role}')];
+    const written = files.map((file) => messagesOf(textOf(file))).join('\n');
+    const quoted = (textOf('docs/troubleshooting.md') + textOf('docs/recovery.md'))
+      .split('\n')
+      .filter((line) => line.startsWith('| `'))
+      .flatMap((line) =>
+        Array.from((line.split(' | ')[0] ?? '').matchAll(/`([^`]+)`/g), ([, text]) => text ?? ''),
+      );
+    expect(quoted.length).toBeGreaterThan(4);
+    expect(quoted.filter((text) => !written.includes(text))).toEqual([]);
+  });
 });
 
 function wordsOf(line: string): string[] {
