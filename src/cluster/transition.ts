@@ -22,6 +22,9 @@ import { joinAnswer } from './join/protocol.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';
 import { archiveMemberData } from './members/member-identity.js';
 import { writeMembership } from './members/membership.js';
+import { keys } from './state/keys.js';
+import { readCachedEntries } from './state/record-cache.js';
+import { records } from './state/records.js';
 
 const shape = z.discriminatedUnion('kind', [
   /** This host joins another cluster. */
@@ -88,8 +91,19 @@ export async function applyTransition(ctx: Ctx, parts: TransitionParts): Promise
   const transition = await readTransition(parts.paths);
   if (transition === null) return;
   if (transition.kind === 'teardown') return carryOutTeardown(ctx, transition, parts);
-  if (transition.kind === 'recover') await parts.keepCluster(transition.cluster);
-  else await switchCluster(ctx, transition, parts);
+  if (transition.kind !== 'recover') return switchCluster(ctx, transition, parts);
+  await dropForeignCache(parts.paths, transition.cluster);
+  await parts.keepCluster(transition.cluster);
+}
+
+/**
+ * A reinstalled host has adopted its volumes into a new cluster. With these in its cache, it would refuse the
+ * restored records of its former one (state/same-cluster.ts).
+ */
+async function dropForeignCache(paths: HostPaths, cluster: string): Promise<void> {
+  const file = paths.view(paths.recordCache);
+  const known = records.cluster.decodeAll((await readCachedEntries(file, keys.cluster)) ?? []);
+  if (known.some(({ id }) => id !== cluster)) await removeDurably(file);
 }
 
 /** Completes a recovery when etcd is connected: replaces its data. */

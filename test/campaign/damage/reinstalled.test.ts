@@ -1,7 +1,8 @@
 /** The system disk of a host is lost. The disk of its pool and a state backup survive. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { NodesMessage } from '../../../src/admin/messages.js';
-import { openebs, untilStatus, withCli } from '../../support/cli.js';
+import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
+import { waitFor } from '../../support/exec.js';
 import {
   admin,
   closeAll,
@@ -11,7 +12,7 @@ import {
   waitForVoters,
 } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
-import { createVolume, disablePlugin, runOn, startProductHost } from '../../support/product.js';
+import { createVolume, disablePlugin, runOn, startProductHost, statusOf } from '../../support/product.js';
 
 let host: LabHost;
 /** A cluster, whose last host is reinstalled. */
@@ -44,7 +45,14 @@ async function startAs(node: string): Promise<void> {
   await untilStatus(host, 'the plugin has started', () => true);
 }
 
-test('a reinstalled host gets its volumes back', async () => {
+async function untilAdopted(): Promise<void> {
+  await waitFor('the host stores db', async () => (await statusOf(host, 'db')).node === 'new', {
+    ignoreErrors: true,
+  });
+  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+}
+
+test('a reinstalled host gets its volumes back, also after the restore of its state backup', async () => {
   await createVolume(host, 'db');
   await runOn(host, 'db', 'echo kept > /data/note');
   expect((await openebs(host, 'cluster state-backup')).code).toBe(0);
@@ -52,6 +60,7 @@ test('a reinstalled host gets its volumes back', async () => {
   await loseSystemDisk(host);
   // The default node ID is the ID of the engine, and a new engine has a new ID.
   await startAs('new');
+  await untilAdopted();
   const file = await host.shellOk(`
     mkdir -p /var/lib/openebs/state-backups
     cp /var/lib/survivors/state-backups/* /var/lib/openebs/state-backups
@@ -60,9 +69,9 @@ test('a reinstalled host gets its volumes back', async () => {
   const [, cluster = ''] = /add --confirm (\S+)$/m.exec(asked.stderr) ?? [];
   const restored = await openebs(host, `cluster state-backup restore ${file} --confirm ${cluster}`);
   expect(restored.code, asked.stderr + restored.stderr).toBe(0);
-  await disablePlugin(host);
-  await startAs('old');
-  expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+  // The restored records have the volume on the former host.
+  await openebsOk(host, 'host rm --force old');
+  await untilAdopted();
 });
 
 test('a reinstalled host of a running cluster joins again with its former ID, and gets its volumes back', async () => {
