@@ -188,7 +188,7 @@ test('after a spare host restores a backup, the hosts that were powered off join
   await spare.ok('volume', 'rm', 'united');
 });
 
-test('restoring a backup restores the volumes that were recorded in it', async () => {
+test('restoring a backup restores the volumes that were recorded in it, and their hosts adopt the newer ones', async () => {
   const { members } = await waitForVoters(a, 3);
   const voter = hosts.find((host) => runsOneOf(host, members))!;
   const { backups } = await admin<AnswerOf<'GET', '/v1/cluster/state-backups'>>(
@@ -198,6 +198,7 @@ test('restoring a backup restores the volumes that were recorded in it', async (
   );
   const { file } = backups[0]!;
   await createVolume(voter, 'later', { size: '200M' });
+  await runOn(voter, 'later', 'echo newer > /data/word');
   const id = (await clusterOf(voter)).id!;
   const before = (await formationOf(voter)).change;
   await admin(voter, 'POST', '/v1/cluster/recover', { backup: file, confirm: id });
@@ -208,10 +209,11 @@ test('restoring a backup restores the volumes that were recorded in it', async (
   );
   await waitForVoters(voter, 3);
   for (const host of hosts) {
-    await waitFor(`${host.name} lists the volumes of the backup`, async () => {
+    await waitFor(`${host.name} lists all volumes`, async () => {
       const names = (await host.ok('volume', 'ls', '-q')).split('\n');
-      return names.includes('kept') && names.includes('after') && !names.includes('later');
+      return names.includes('kept') && names.includes('after') && names.includes('later');
     });
     expect(await runOnceReleased(host, 'kept', 'cat /data/word')).toBe('last');
   }
+  expect(await runOnceReleased(voter, 'later', 'cat /data/word')).toBe('newer');
 });
