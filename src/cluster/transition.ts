@@ -16,7 +16,7 @@ import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import { failPoint } from '../lib/fail-points.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
-import { carriedFile, carriedShape, keepCarried } from './carrying/arrival.js';
+import { carriedFile, carriedShape, keepCarried } from './carrying/insertion.js';
 import { installAuthority } from './certificates/authority.js';
 import { joinAnswer } from './join/protocol.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';

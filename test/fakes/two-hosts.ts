@@ -4,7 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeCarried } from '../../src/cluster/carrying/arrival.js';
+import { writeCarried } from '../../src/cluster/carrying/insertion.js';
 import { readCluster, reviewJoin } from '../../src/cluster/carrying/conflicts.js';
 import { namesOf, selectCarried, type StoredRecord } from '../../src/cluster/carrying/selection.js';
 import {

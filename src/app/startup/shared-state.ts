@@ -1,7 +1,7 @@
 /** Connects to shared state: the user's etcd, the plugin's own etcd, or a file on this host. */
 import { isDeepStrictEqual } from 'node:util';
 import type { StateLocation } from '../../admin/messages.js';
-import { withCarriedRecords } from '../../cluster/carrying/arrival.js';
+import { withCarriedRecords } from '../../cluster/carrying/insertion.js';
 import { carriedKindsOf } from '../../cluster/carrying/selection.js';
 import { ETCD_CONTAINER } from '../../cluster/members/etcd-container.js';
 import { openOwnCluster, type OwnCluster, type OwnClusterParts } from '../../cluster/own-cluster.js';

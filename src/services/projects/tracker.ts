@@ -49,7 +49,7 @@ import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import { copySmallDirectories } from './places/small-directories.js';
-import { surveyOwnDirectories } from './places/survey.js';
+import { measureOwnDirectories } from './places/measurement.js';
 import { afterReturnTo } from './snapshots/history.js';
 import { inDirectory, type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
@@ -302,7 +302,7 @@ export class ProjectTracker {
     if (options.scans || state.ownDirectories?.of !== directory) {
       const savedProjects = [name, ...this.protectedProjects().map((one) => one.name)];
       const facts = { deployment: definition.deployment, places, savedProjects };
-      const ownDirectories = await surveyOwnDirectories(
+      const ownDirectories = await measureOwnDirectories(
         ctx,
         this.#deps,
         facts,

@@ -19,8 +19,8 @@ import { isDuplicateNode, recordsChangedError, rejectIfDuplicateNode } from '../
 import { newRecordsOf, relocatedRecordsOf } from './adopted-records.js';
 import { encodeDescription } from './description.js';
 import { type Found, readPools } from './found.js';
-import { type Explanation, explainObstacle } from './obstacles.js';
-import { judgeFound, type Obstacle, type Verdict } from './verdict.js';
+import { type Explanation, explainBlocker } from './blockers.js';
+import { judgeFound, type Blocker, type Verdict } from './verdict.js';
 
 /** How long a call waits for a search. A disk that hangs must not stop the volumes of other pools. */
 const WAIT_MS = 5000;
@@ -84,8 +84,7 @@ export class Adoption {
     await this.untilSearched(ctx);
     await this.#rejectIfUnsearched(ctx, name);
     const awaited = () =>
-      this.#found.find(({ obstacle, volume }) => volume.name === name && obstacle === undefined)?.replica
-        .pool;
+      this.#found.find(({ blocker, volume }) => volume.name === name && blocker === undefined)?.replica.pool;
     const pool = awaited();
     if (pool === undefined) return;
     const text = `pool ${pool} has a volume ${name} that is not adopted yet`;
@@ -139,7 +138,7 @@ export class Adoption {
       if (found.volume.name !== name || records.hasRecordOf(found.volume.id)) continue;
       // Without a target, it has come with a disk, and no container here has used it.
       if (!(await targets.observe(ctx, found.replica)).present) continue;
-      const { todo } = explainObstacle('nameTaken', found.volume, false).advice;
+      const { todo } = explainBlocker('nameTaken', found.volume, false).advice;
       throw new AppError(
         'conflict',
         `volume ${name} of the cluster is not the volume ${name} that this host had before, whose data is still in pool ${found.replica.pool}: ${todo}`,
@@ -150,9 +149,9 @@ export class Adoption {
   /** Answers from memory. Null unless the last search has refused this data. */
   explain({ pool, volumeId }: ReplicaKey): Explanation | null {
     const found = this.#found.find(({ replica }) => replica.pool === pool && replica.volumeId === volumeId);
-    if (found?.obstacle === undefined || found.obstacle === 'recorded' || found.obstacle === 'owned')
+    if (found?.blocker === undefined || found.blocker === 'recorded' || found.blocker === 'owned')
       return null;
-    return this.#explain(found.obstacle, found);
+    return this.#explain(found.blocker, found);
   }
 
   /**
@@ -197,9 +196,9 @@ export class Adoption {
     });
   }
 
-  #explain(obstacle: Obstacle, { volume }: Found): Explanation {
-    const isNameFree = obstacle !== 'nameTaken' && this.#deps.records.readableVolume(volume.name) === null;
-    return explainObstacle(obstacle, volume, isNameFree);
+  #explain(code: Blocker, { volume }: Found): Explanation {
+    const isNameFree = code !== 'nameTaken' && this.#deps.records.readableVolume(volume.name) === null;
+    return explainBlocker(code, volume, isNameFree);
   }
 
   #clusterRecord(): string {
@@ -235,7 +234,7 @@ export class Adoption {
     const { origin, replica, volume } = found;
     const verdict = await this.#tryAdopt(ctx, found);
     if (verdict === null) this.#found = this.#found.filter((other) => other !== found);
-    else if (verdict !== 'insert' && verdict !== 'relocate') found.obstacle = verdict;
+    else if (verdict !== 'insert' && verdict !== 'relocate') found.blocker = verdict;
     if (verdict !== 'removed' || volume.status !== 'ready') return;
     // Otherwise it would be adopted after the next recovery, or in the next cluster.
     const removed = encodeDescription({ origin, volume: { ...volume, status: 'removing' } });
@@ -260,7 +259,7 @@ export class Adoption {
       node,
       fitsRecord: await this.#fitsRecord(standing, replica.pool),
       hasCopy: others.some((other) => other.id === volume.id),
-      hasNamesake: others.some((other) => other.name === name && other.status === 'ready'),
+      hasNameConflict: others.some((other) => other.name === name && other.status === 'ready'),
       isRequested: requestedName !== undefined,
     });
     if (verdict === 'insert' || verdict === 'relocate') await this.#record(ctx, found, name, standing);

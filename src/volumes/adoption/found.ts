@@ -4,13 +4,13 @@ import type { Pool, ReplicaKey } from '../../dataplane/pools/pool.js';
 import type { VolumeDeps } from '../deps.js';
 import { replicaOn } from '../records/volume.js';
 import { decodeDescription, type Description } from './description.js';
-import type { Obstacle } from './verdict.js';
+import type { Blocker } from './verdict.js';
 
 /** A description in a pool of this host, whose volume the records do not place on this host. */
 export interface Found extends Description {
   readonly replica: ReplicaKey;
   /** Missing until shared state has answered. */
-  obstacle?: Obstacle;
+  blocker?: Blocker;
 }
 
 interface Reading {

@@ -32,16 +32,16 @@ export interface AdoptionFacts {
   /** Another pool of this host has the same volume. */
   readonly hasCopy: boolean;
   /** This host has found another volume with the same name. */
-  readonly hasNamesake: boolean;
+  readonly hasNameConflict: boolean;
   /** A user has asked for this volume. */
   readonly isRequested: boolean;
 }
 
 /** Why a volume is not adopted. `recorded`: on this host, in the trash, or in an unreadable record. */
-export type Obstacle = 'recorded' | 'owned' | 'outdated' | 'copied' | 'oldRecords' | 'removed' | 'nameTaken';
+export type Blocker = 'recorded' | 'owned' | 'outdated' | 'copied' | 'oldRecords' | 'removed' | 'nameTaken';
 
 /** insert: gets new records. relocate: its records get this host as their place. */
-export type Verdict = 'insert' | 'relocate' | Obstacle;
+export type Verdict = 'insert' | 'relocate' | Blocker;
 
 export function judgeFound(found: Description, facts: AdoptionFacts): Verdict {
   const { origin, recorded } = facts;
@@ -53,7 +53,7 @@ export function judgeFound(found: Description, facts: AdoptionFacts): Verdict {
   if (facts.isRequested) return facts.isNameTaken ? 'nameTaken' : 'insert';
   const wasRemoved = isOfThisCluster && (facts.wasGivenUp || origin.incarnation === found.origin.incarnation);
   if (wasRemoved || found.volume.status !== 'ready') return 'removed';
-  return facts.isNameTaken || facts.hasNamesake ? 'nameTaken' : 'insert';
+  return facts.isNameTaken || facts.hasNameConflict ? 'nameTaken' : 'insert';
 }
 
 function judgeRecorded(recorded: VolumeRecord, facts: AdoptionFacts): Verdict {

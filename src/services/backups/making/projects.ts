@@ -203,7 +203,7 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
   };
 }
 
-/** True if the backup of a surveyed directory has all of this path. */
+/** True if the backup of a measured directory has all of this path. */
 export function isInCheckout(
   { places, scans }: Pick<Project, 'places' | 'scans'>,
   { source }: Place,

@@ -7,7 +7,7 @@ import { type Backup, backupShape, type SavedPlace } from '../format.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
-  /** The repository is one of several that `--all` reads in turn, so it yields to newer backups elsewhere. */
+  /** The repository is one of several that `--all` reads, so it yields to newer backups elsewhere. */
   isOneOfAll: z.literal(true).optional(),
   /** Without a volume and a project, the user wants everything. */
   volume: z.string().optional(),

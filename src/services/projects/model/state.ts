@@ -115,7 +115,7 @@ export const projectStateShape = z.object({
   losses: z.array(lossShape).optional(),
   /** The IDs of the losses that root has accepted. */
   acceptedLosses: z.array(z.string()).optional(),
-  /** As of the last scan (places/survey.ts). */
+  /** As of the last scan (places/measurement.ts). */
   ownDirectories: ownDirectoriesShape.optional(),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),

@@ -6,7 +6,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { Definition } from '../model/definition.js';
 import type { Place } from '../model/place.js';
 import { dataPathOf, isInPlace } from '../places/own-directories.js';
-import { below, findOwnDirectories, surveyDirectory } from '../places/survey.js';
+import { below, findOwnDirectories, measureDirectory } from '../places/measurement.js';
 import type { DirectoryCopy } from '../sending/own-directories.js';
 import { loss, note, type PreflightFinding } from './findings.js';
 
@@ -32,7 +32,7 @@ export async function planOwnDirectories(
   const savedProjects = [project, ...deps.tracker.protectedProjects().map(({ name }) => name)];
   const plan: DirectoriesPlan = { findings: [], directoryCopies: [] };
   for (const directory of directories.filter((one) => !isInPlace(staying, one))) {
-    const { isHome, omitted, realPath, unsaved } = await surveyDirectory(
+    const { isHome, omitted, realPath, unsaved } = await measureDirectory(
       ctx,
       deps,
       { deployment, places, savedProjects },

@@ -1,6 +1,6 @@
 /**
  * The directory of a project, and the git checkout around it, have files that nothing mounts: `.git`,
- * scripts, notes. This turns the last survey of them (survey.ts) into places. Pure functions.
+ * scripts, notes. This turns the last measurement of them (measurement.ts) into places. Pure functions.
  */
 import { isWithin } from '../../../lib/paths.js';
 import type { Place } from '../model/place.js';

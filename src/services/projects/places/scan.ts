@@ -24,7 +24,7 @@ export interface Scan {
   readonly isMounted: boolean;
   /** The relative path of a file that only a database has. */
   readonly database: string | undefined;
-  /** Only for the directory of a project: the relative paths that its backup leaves out (survey.ts). */
+  /** Only for the directory of a project: the relative paths that its backup leaves out (measurement.ts). */
   readonly omitted?: readonly string[];
 }
 

@@ -25,7 +25,7 @@ import { unparsedFilesOf } from '../model/deployment.js';
 import { hasNoData } from '../places/places.js';
 import { type ProjectState, type Protection, protectionShape } from '../model/state.js';
 import { MAX_FILES } from '../places/scan.js';
-import { findUnusedPlaces } from '../places/survey.js';
+import { findUnusedPlaces } from '../places/measurement.js';
 import type { Place } from '../model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshots/limits.js';
 import type { Project } from '../model/project.js';
@@ -231,8 +231,8 @@ export class ProtectionPlanner {
     const edited = (await tracker.placesOf(ctx, definition, state)).filter(
       ({ key }) => !inspected.places.some((one) => one.key === key),
     );
-    const surveyed = { deployment: definition.deployment, places: inspected.places };
-    const unused = await findUnusedPlaces(ctx, this.#deps, surveyed, request.exclude);
+    const measured = { deployment: definition.deployment, places: inspected.places };
+    const unused = await findUnusedPlaces(ctx, this.#deps, measured, request.exclude);
     const { protection, wanted } = applyAnswers(
       {
         directory,

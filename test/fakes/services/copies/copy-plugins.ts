@@ -32,7 +32,7 @@ export function withCopyFakes(core: Core, disk: FakeDisk, engine: ComposeEngine)
   vi.spyOn(docker, 'requireCompose').mockResolvedValue();
   Object.assign(engine, { ownImageId: () => Promise.resolve('sha256:own') });
   const below = (top: string) => [...disk.files.keys()].filter((file) => file.startsWith(`${top}/`));
-  // The survey of the directory of a project needs a real disk.
+  // The measurement of the directory of a project needs a real disk.
   const isOfProject = (file: string) =>
     [...engine.containers.values()].some(({ spec }) => composeSourceOf(spec.Labels ?? {}).directory === file);
   const isDirectory = (file: string) => below(file).length > 0 && !isOfProject(file);

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { keepCarried, withCarriedRecords } from '../../../../src/cluster/carrying/arrival.js';
+import { keepCarried, withCarriedRecords } from '../../../../src/cluster/carrying/insertion.js';
 import { ClusterRecords, reviewJoin } from '../../../../src/cluster/carrying/conflicts.js';
 import { findDepartureBlockers } from '../../../../src/cluster/carrying/departure.js';
 import {

@@ -1,6 +1,6 @@
 /** A join between two sides with their own settings for backups. Each side is a cluster in memory. */
 import { expect, it } from 'vitest';
-import { writeCarried } from '../../../../src/cluster/carrying/arrival.js';
+import { writeCarried } from '../../../../src/cluster/carrying/insertion.js';
 import { readCluster, reviewJoin } from '../../../../src/cluster/carrying/conflicts.js';
 import { listerOf, namesOf, selectCarried } from '../../../../src/cluster/carrying/selection.js';
 import { carriedKinds } from '../../../../src/services/backups/carried-records.js';

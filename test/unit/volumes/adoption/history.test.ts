@@ -183,10 +183,10 @@ async function checkAtEnd({ machines, volumes }: World): Promise<void> {
     const recorded = records.volumesById().get(id);
     if (recorded !== undefined) expect(storingNode(recorded)).toBe(home.node);
     else {
-      const hasNamesake = volumes.some((other) => other.name === name && other.id !== id);
+      const hasNameConflict = volumes.some((other) => other.name === name && other.id !== id);
       const { why = '' } = adoption.explain({ pool: 'default', volumeId: id }) ?? {};
       expect(why, `why ${name} has no record`).toMatch(removedIn.size > 0 ? /./ : /has that name too/);
-      expect(removedIn.size > 0 || hasNamesake, `${name} may lack its record`).toBe(true);
+      expect(removedIn.size > 0 || hasNameConflict, `${name} may lack its record`).toBe(true);
     }
   }
 }

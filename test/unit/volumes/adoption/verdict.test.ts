@@ -23,7 +23,7 @@ const nothingKnown: AdoptionFacts = {
   wasGivenUp: false,
   isNameTaken: false,
   hasCopy: false,
-  hasNamesake: false,
+  hasNameConflict: false,
   isRequested: false,
 };
 const reservation = { operation: 'o1', kind: 'move', node: 'other', hold: 'none' } as const;
@@ -48,8 +48,8 @@ it.each<[string, Partial<AdoptionFacts>, Verdict]>([
   ],
   ['its name is taken', { isNameTaken: true }, 'nameTaken'],
   ['the name that a user wants is taken', { isNameTaken: true, isRequested: true }, 'nameTaken'],
-  ['two found volumes have its name', { hasNamesake: true }, 'nameTaken'],
-  ['a user chooses one of these two', { hasNamesake: true, isRequested: true }, 'insert'],
+  ['two found volumes have its name', { hasNameConflict: true }, 'nameTaken'],
+  ['a user chooses one of these two', { hasNameConflict: true, isRequested: true }, 'insert'],
   ['two pools have it', { hasCopy: true, isRequested: true }, 'copied'],
   ['the trash has its record', { isInTrash: true, isRequested: true }, 'recorded'],
   ['its record is unreadable', { recorded: 'unreadable', isRequested: true }, 'recorded'],

@@ -1,4 +1,4 @@
-/** The directory of a project on a real disk: what a survey leaves out, and what a move brings. */
+/** The directory of a project on a real disk: what a measurement leaves out, and what a move brings. */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
@@ -15,7 +15,7 @@ import type { Place } from '../../../../../src/services/projects/model/place.js'
 import { planOwnDirectories } from '../../../../../src/services/projects/move/own-directories.js';
 import { placesOfOwnDirectories } from '../../../../../src/services/projects/places/own-directories.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
-import { surveyOwnDirectories } from '../../../../../src/services/projects/places/survey.js';
+import { measureOwnDirectories } from '../../../../../src/services/projects/places/measurement.js';
 import {
   receiveDirectory,
   sendDirectory,
@@ -71,16 +71,16 @@ function hostAt(root: string, projects: Record<string, string> = {}, disks: stri
   });
 }
 
-describe('a survey', () => {
+describe('a measurement', () => {
   const GIB = 2 ** 30;
   const placeAt = (source: string, fields: Partial<Place> = {}) =>
     ({ kind: 'directory', source, key: source, mounts: [], isLeftOut: false, ...fields }) as Place;
 
-  async function survey(directory: string, places: Place[] = [], host = hostAt(top), saved: string[] = []) {
+  async function measure(directory: string, places: Place[] = [], host = hostAt(top), saved: string[] = []) {
     const files = [{ path: `${directory}/compose.yaml`, copy: {} }];
     const deployment = { source: { directory }, files } as unknown as Deployment;
     const scans = new Map<string, Scan>();
-    const state = await surveyOwnDirectories(
+    const state = await measureOwnDirectories(
       ctx,
       host,
       { deployment, places, savedProjects: ['shop', ...saved] },
@@ -100,7 +100,7 @@ describe('a survey', () => {
       'srv/shop/data/readme': 'small',
       'srv/shop/db.before-restore-1/rows': 2 * GIB,
     });
-    expect(await survey('/srv/shop', [placeAt('/srv/shop/data/db')])).toEqual({
+    expect(await measure('/srv/shop', [placeAt('/srv/shop/data/db')])).toEqual({
       paths: ['/srv/shop'],
       unsaved: ['/srv/shop/data/old', '/srv/shop/dump.sql'],
       omitted: { '/srv/shop': ['data/db', 'data/old', 'dump.sql'] },
@@ -109,26 +109,26 @@ describe('a survey', () => {
 
   it('gives up the largest first if only their sum is too large', async () => {
     write({ 'srv/shop/large': 0.75 * GIB, 'srv/shop/medium': 0.5 * GIB });
-    expect((await survey('/srv/shop')).unsaved).toEqual(['/srv/shop/large']);
+    expect((await measure('/srv/shop')).unsaved).toEqual(['/srv/shop/large']);
   });
 
   it('leaves out a link on the way to a place, and no other one', async () => {
     write({ 'srv/shop/run.sh': '', 'disk/db/rows': '' });
     for (const name of ['volumes', 'other']) fs.symlinkSync('../../disk', at(`srv/shop/${name}`));
-    const { omitted } = await survey('/srv/shop', [placeAt('/srv/shop/volumes/db')]);
+    const { omitted } = await measure('/srv/shop', [placeAt('/srv/shop/volumes/db')]);
     expect(omitted).toEqual({ '/srv/shop': ['volumes'] });
   });
 
   it('reports a disk in the directory', async () => {
     write({ 'srv/shop/nas/film': '' });
-    const found = await survey('/srv/shop', [], hostAt(top, {}, ['/srv/shop/nas']));
+    const found = await measure('/srv/shop', [], hostAt(top, {}, ['/srv/shop/nas']));
     expect(found).toMatchObject({ unsaved: ['/srv/shop/nas'], omitted: { '/srv/shop': ['nas'] } });
   });
 
   it('adds the checkout above the project, without the other projects in it', async () => {
     write({ 'srv/stacks/.git/HEAD': '', 'srv/stacks/shop/run.sh': '', 'srv/stacks/blog/.env': '' });
     const host = hostAt(top, { shop: '/srv/stacks/shop', blog: '/srv/stacks/blog' });
-    expect(await survey('/srv/stacks/shop', [], host)).toEqual({
+    expect(await measure('/srv/stacks/shop', [], host)).toEqual({
       paths: ['/srv/stacks', '/srv/stacks/shop'],
       unsaved: [],
       omitted: { '/srv/stacks': ['shop', 'blog'], '/srv/stacks/shop': [] },
@@ -137,26 +137,26 @@ describe('a survey', () => {
 
   it('adds the checkout that has the repository of a submodule', async () => {
     write({ 'srv/all/.git/modules/shop/HEAD': '', 'srv/all/shop/.git': 'gitdir: ../.git/modules/shop' });
-    expect((await survey('/srv/all/shop')).paths).toEqual(['/srv/all', '/srv/all/shop']);
+    expect((await measure('/srv/all/shop')).paths).toEqual(['/srv/all', '/srv/all/shop']);
   });
 
   it('takes no home directory, neither as that of the project nor as its checkout', async () => {
     write({ 'home/ada/.git/HEAD': '', 'home/ada/shop/run.sh': '' });
-    expect((await survey('/home/ada/shop')).paths).toEqual(['/home/ada/shop']);
-    expect(await survey('/home/ada')).toMatchObject({ paths: [], unsaved: ['/home/ada'] });
+    expect((await measure('/home/ada/shop')).paths).toEqual(['/home/ada/shop']);
+    expect(await measure('/home/ada')).toMatchObject({ paths: [], unsaved: ['/home/ada'] });
   });
 
   it.each(['var/home/core', 'var/lib/jenkins', 'home/DOMAIN/ada'])('knows the home /%s', async (home) => {
     write({ [`${home}/.git/HEAD`]: '', [`${home}/.ssh/id_ed25519`]: '', [`${home}/shop/run.sh`]: '' });
-    expect((await survey(`/${home}/shop`)).paths).toEqual([`/${home}/shop`]);
-    expect(await survey(`/${home}`)).toMatchObject({ paths: [], unsaved: [`/${home}`] });
+    expect((await measure(`/${home}/shop`)).paths).toEqual([`/${home}/shop`]);
+    expect(await measure(`/${home}`)).toMatchObject({ paths: [], unsaved: [`/${home}`] });
   });
 
   it('reports what another project uses in its directory, unless a backup has that', async () => {
     write({ 'srv/shop/tools/run.sh': '', 'srv/shop/blog/.env': '', 'srv/shop/site/page': '' });
     const others = ['tools', 'blog', 'site', 'gone'].map((name) => [name, `/srv/shop/${name}`] as const);
     const host = hostAt(top, { shop: '/srv/shop', ...Object.fromEntries(others) });
-    expect(await survey('/srv/shop', [placeAt('/srv/shop/site')], host, ['blog'])).toEqual({
+    expect(await measure('/srv/shop', [placeAt('/srv/shop/site')], host, ['blog'])).toEqual({
       paths: ['/srv/shop'],
       unsaved: ['/srv/shop/tools'],
       omitted: { '/srv/shop': ['site', 'tools', 'blog', 'gone'] },
@@ -177,13 +177,13 @@ describe('a survey', () => {
     host.userDisk.kindOf = () => Promise.reject(new AppError('unavailable', 'it hangs'));
     const deployment = { source: { directory: '/srv/shop' }, files: [{ path: '/srv/shop/.env', copy: {} }] };
     const project = { deployment: deployment as never, places: [], savedProjects: [] };
-    expect(await surveyOwnDirectories(ctx, host, project)).toBeUndefined();
-    await expect(surveyOwnDirectories(ctx, host, project, new Map())).rejects.toThrow('it hangs');
+    expect(await measureOwnDirectories(ctx, host, project)).toBeUndefined();
+    await expect(measureOwnDirectories(ctx, host, project, new Map())).rejects.toThrow('it hangs');
   });
 
   it('adds nothing if a build or a container uses the whole directory', async () => {
     write({ 'srv/shop/Dockerfile': '' });
-    expect((await survey('/srv/shop', [placeAt('/srv/shop', { kind: 'project files' })])).paths).toEqual([]);
+    expect((await measure('/srv/shop', [placeAt('/srv/shop', { kind: 'project files' })])).paths).toEqual([]);
   });
 
   it('lets a move send build contexts, but nothing that containers mount', async () => {

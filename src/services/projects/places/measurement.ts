@@ -32,7 +32,7 @@ import { MAX_FILES, type Scan } from './scan.js';
 type Unsaved = OwnDirectories['unsaved'][number];
 
 /** What is in one directory, besides the places that have their own backups. */
-export interface Survey extends TreeSize {
+export interface Measurement extends TreeSize {
   /** As the project names it. */
   readonly path: string;
   readonly realPath: string;
@@ -49,7 +49,7 @@ const TOO_LARGE = 'the directory of a project is saved only up to 1 GiB and 50,0
 /** With more gaps than these in a directory, the user must decide about all of it. */
 const MAX_LARGE_BRANCHES = 10;
 
-export interface SurveyedProject {
+export interface MeasuredProject {
   readonly deployment: Deployment;
   readonly places: readonly Place[];
   /** The names of this project, and of the protected ones of its host. */
@@ -61,10 +61,10 @@ export interface SurveyedProject {
  * @param scans gets one for each of them. Without it, nothing is measured, and the result is undefined while
  *   the disk does not answer: a snapshot or a standby does not need these files
  */
-export async function surveyOwnDirectories(
+export async function measureOwnDirectories(
   ctx: Ctx,
   core: Core,
-  project: SurveyedProject,
+  project: MeasuredProject,
   scans?: Map<string, Scan>,
 ): Promise<OwnDirectories | undefined> {
   const { deployment, places } = project;
@@ -79,17 +79,17 @@ export async function surveyOwnDirectories(
   const answered = places.filter(({ isLeftOut, isUnused }) => isUnused && isLeftOut).map(({ key }) => key);
   for (const directory of own) {
     const measures = scans !== undefined && !answered.includes(directory);
-    const survey = measures ? await surveyDirectory(ctx, core, project, directory) : null;
-    const unsaved = survey?.unsaved ?? refusalOf(directory);
+    const measurement = measures ? await measureDirectory(ctx, core, project, directory) : null;
+    const unsaved = measurement?.unsaved ?? refusalOf(directory);
     state.unsaved.push(...unsaved);
     if (unsaved.some((one) => one.path === directory)) continue;
     state.paths.push(directory);
-    if (survey) scans?.set(directory, scanOf(survey));
+    if (measurement) scans?.set(directory, scanOf(measurement));
   }
   return state;
 }
 
-function scanOf({ bytes, files, omitted }: Survey): Scan {
+function scanOf({ bytes, files, omitted }: Measurement): Scan {
   return { type: 'directory', bytes, files, omitted, isMounted: false, database: undefined };
 }
 
@@ -97,7 +97,7 @@ function scanOf({ bytes, files, omitted }: Survey): Scan {
 export async function findUnusedPlaces(
   ctx: Ctx,
   { userDisk }: Core,
-  { deployment: { source }, places }: Omit<SurveyedProject, 'savedProjects'>,
+  { deployment: { source }, places }: Omit<MeasuredProject, 'savedProjects'>,
   typed: readonly string[],
 ): Promise<Place[]> {
   const found: Place[] = [];
@@ -132,7 +132,7 @@ export async function findOwnDirectories(
   const checkout = await userDisk
     .access(ctx, 'read', directory, (rules) => findCheckout(directory, rules))
     .catch((reason: unknown) => {
-      // The survey of the directory reports it.
+      // The measurement of the directory reports it.
       if (hasCode(reason, 'conflict')) return directory;
       throw reason;
     });
@@ -156,12 +156,12 @@ async function findCheckout(directory: string, rules: PathRules): Promise<string
  * Measures a directory without the places in it, and decides what is too large.
  * @throws `unavailable` if its disk does not answer
  */
-export async function surveyDirectory(
+export async function measureDirectory(
   ctx: Ctx,
   core: Core,
-  project: SurveyedProject,
+  project: MeasuredProject,
   directory: string,
-): Promise<Survey> {
+): Promise<Measurement> {
   const nothing = { path: directory, realPath: directory, bytes: 0, files: 0, omitted: [] };
   if (USUAL_HOME.test(directory)) return { ...nothing, isHome: true, unsaved: refusalOf(directory) };
   const ownDirectory = project.deployment.source.directory;
@@ -220,7 +220,7 @@ async function findUnprotected(
 }
 
 /** A restore and a move write at these paths, or into these directories. */
-function usedPathsOf({ deployment, places }: SurveyedProject): string[] {
+function usedPathsOf({ deployment, places }: MeasuredProject): string[] {
   return [...places.map(({ key }) => key), ...deployment.files.map((file) => path.dirname(file.path))];
 }
 

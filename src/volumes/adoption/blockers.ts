@@ -1,7 +1,7 @@
 /** Tells users why a volume on this host's disk is not adopted, and what they can do. */
 import { type Advice, advice, adviceOf, command } from '../../lib/remedy.js';
 import type { VolumeKey } from '../records/volume-records.js';
-import type { Obstacle } from './verdict.js';
+import type { Blocker } from './verdict.js';
 
 export interface Explanation {
   /** Follows the path of the data. */
@@ -9,17 +9,13 @@ export interface Explanation {
   readonly advice: Advice;
 }
 
-export function explainObstacle(
-  obstacle: Obstacle,
-  { id, name }: VolumeKey,
-  isNameFree: boolean,
-): Explanation {
+export function explainBlocker(code: Blocker, { id, name }: VolumeKey, isNameFree: boolean): Explanation {
   const data = `is the data of volume ${name}`;
   const adopt = isNameFree
     ? advice`to use it again, run "${command`docker openebs volume adopt ${id}`}"`
     : advice`remove the containers on this host that name ${name}, and give the data another name: "${command`docker openebs volume adopt ${id} --as NAME`}"`;
   const orDelete = advice`${adopt}. To delete it, adopt it, and remove that volume`;
-  switch (obstacle) {
+  switch (code) {
     case 'removed':
       return {
         why: `${data}, which was removed from the cluster while this data was out of reach`,

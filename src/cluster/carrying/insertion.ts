@@ -36,7 +36,7 @@ export const carriedShape = z.array(z.object({ key: z.string(), value: z.string(
 export const carriedFormat = new Format('carried records', z.object({ records: carriedShape }));
 
 /** What has to be written, for the host with this ID. */
-export interface Arrival {
+export interface Insertion {
   readonly node: string;
   readonly carried: readonly StoredRecord[];
   readonly kinds: readonly CarriedKind[];
@@ -62,7 +62,7 @@ export async function keepCarried(paths: HostPaths, carried: readonly StoredReco
 export async function withCarriedRecords(
   ctx: Ctx,
   state: State,
-  { paths, ...host }: Omit<Arrival, 'carried'> & { readonly paths: HostPaths },
+  { paths, ...host }: Omit<Insertion, 'carried'> & { readonly paths: HostPaths },
 ): Promise<State> {
   const file = paths.view(carriedFile(paths));
   const damaged = `${carriedFile(paths)} is damaged: remove it. The plugin then adopts the volumes on its disks, but you must add repositories and notifications again`;
@@ -79,7 +79,11 @@ export async function withCarriedRecords(
  * Idempotent. It skips a volume whose name was taken since the join: volumes/adoption/ reports that one.
  * @throws `unavailable` if other hosts have changed the same records meanwhile
  */
-export async function writeCarried(ctx: Ctx, state: State, { carried, kinds, node }: Arrival): Promise<void> {
+export async function writeCarried(
+  ctx: Ctx,
+  state: State,
+  { carried, kinds, node }: Insertion,
+): Promise<void> {
   const cluster = await readCluster(ctx, state, kinds);
   const transactions: Transaction[] = [];
   for (const bundle of bundlesOf(listerOf(carried))) {
