@@ -34,6 +34,7 @@ export const TARGETS: readonly Target[] = [
     folders: ['services/imports'],
     tests: ['unit/services/imports', 'contract/services/imports', 'unit/services/projects/protection'],
   },
+  { folders: ['services/copies'], tests: ['unit/services/copies'] },
   { folders: ['services/backups'], tests: ['unit/services/backups', 'integration/services/backups'] },
   {
     folders: ['services/backups/making'],

@@ -22,11 +22,11 @@ function entriesOf(section: string): string[][] {
  */
 const plain = new Set(
   `action add address and anonymous answer aside at attributes back begun belongs browse by cancel change commands completion container create created
-  damaged dashboard data default deleted details directory disk doctor down download duration earlier empty error event expires explain file for free from goes health
+  damaged dashboard data default deleted details directory disk doctor down download duration earlier empty error event expires explain file find for free from goes health
   here history id image in init inspect install instead into its join joined keeps kept kind label last leave left limit logs ls maintenance mode mounted
   mounts name network newest not notes notified notify object of on other out owner plan plugin problem progress prune reads reason remove repair
   replaces repositories resize restarts revoke rm rule server set since size skipped started state status step stopped stops subject system tags test time to token tried type
-  undo update upgrade upload url used verified version volume warning way writes`.split(/\s+/),
+  undo update upgrade upload url used value verified version volume warning way writes`.split(/\s+/),
 );
 
 /** Column headings, the labels of `facts`, and the titles of the dashboard. */

@@ -54,6 +54,7 @@ testUntrustedFields({
     rotationProgress: 'node rotation',
     sharedKey: 'key',
     sharedVolume: 'volume',
+    givenUpVolume: 'volume',
     target: 'volume node',
     teardown: 'id cluster nodes',
     volume:
