@@ -8,6 +8,10 @@ import { startLabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import { blockOf } from '../../support/pages.js';
 
+/** Leaves out what differs in each run, and the answers, which a terminal shows as they are typed. */
+const comparable = (text: string) =>
+  text.replaceAll(/trial-\w+|\d+ s ago|\/\S+(?=\/staging)/g, '*').replaceAll('[y/N] y', '[y/N] ');
+
 it('installs, protects a project, undoes an update, tries one, rehearses a restore and starts the dashboard', async ({
   skip,
 }) => {
@@ -36,9 +40,24 @@ it('installs, protects a project, undoes an update, tries one, rehearses a resto
   );
   expect(await shop.run('docker compose exec web cat /data/orders')).toBe('tea');
   expect(shop.read('compose.yaml')).toContain('nginx:1.27');
-  await shop.run(blockOf('tutorial', 'project update').replace('update shop', '$& --yes --no-pull'));
+  const expectOutput = async (script: string, shown: string) => {
+    shop.write('../block.sh', script.replaceAll('sudo ', ''));
+    const printed = comparable(await shop.run("echo y | script -qec 'sh -e ../block.sh' /dev/null"));
+    for (const line of comparable(blockOf('tutorial', shown)).split('\n'))
+      expect.soft(printed).toContain(line);
+  };
+  await expectOutput(
+    blockOf('tutorial', 'project update').replace('update shop', '$& --no-pull'),
+    'Update shop?',
+  );
   expect(await shop.run("docker compose exec web sh -c 'echo $VERSION'")).toBe('1.28');
-  await shop.run(`set -e; ${blockOf('tutorial', 'project clone').replace('rm staging', '$& --yes')}`);
+  await expectOutput(
+    blockOf('tutorial', 'project clone').replace(
+      'exec web rm /data/orders',
+      'exec -T web rm /data/orders </dev/null',
+    ),
+    'copy of ',
+  );
   await shop.run(blockOf('tutorial', 'backup verify'));
   expect(await shop.run('docker openebs project inspect shop')).toContain('it ran again');
   expect((await startDashboard(host)).origin).toContain('127.0.0.1');
