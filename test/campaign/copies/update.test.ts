@@ -198,7 +198,7 @@ describe.skipIf(whyNoConda !== null)(`the update of a project${whyNoConda ? `: $
     await shop.run(`
       cd /home/anna/wiki; HOME=/home/anna EXTRA=/srv/extra docker compose up -d
       docker exec wiki-web-1 sh -c 'echo a >/notes/word; echo b >/data/word; echo c >/extra/word'
-      docker openebs project protect wiki --yes -o backup=none --keep /home/anna/notes --keep /srv/extra`);
+      docker openebs project protect wiki --yes -o backup=none --keep /home/anna/notes --keep /srv/extra --exclude EXTRA`);
     expect(await shop.run(fromCron('EXTRA=/srv/extra'))).toContain('up to date');
     await write('2');
     expect((await shop.try(fromCron(''))).stdout).toContain('it has got EXTRA from a shell');
