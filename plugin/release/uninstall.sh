@@ -200,10 +200,10 @@ name_originals() {
 
 # These are outside of the state directory, on disks of the user.
 name_pools() {
-    for link in "$state_dir"/pool-images/*.xfs; do
-        [ -L "$link" ] || continue
-        image=$(readlink "$link")
-        say "the image of pool $(basename "$link" .xfs) stays, with the data that its volumes had. To delete it: rm $(quoted "$image")"
+    for note in "$state_dir"/pool-images/*.xfs; do
+        [ -L "$note" ] || continue
+        image=$(readlink "$note")
+        say "the image of pool $(basename "$note" .xfs) stays, with the data that its volumes had. To delete it: rm $(quoted "$image")"
     done
     for note in "$state_dir"/pool-devices/*.uuid; do
         [ -f "$note" ] || continue
