@@ -45,6 +45,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     config: parseConfig(env),
     roles: {
       observe: () => Promise.resolve({ present: false, specHash: null, settings: new Map(), status: null }),
+      list: () => Promise.resolve([]),
       readRoleFile: () => Promise.resolve(null),
       ensure: (_ctx: Ctx, wanted: RoleContainer) => Promise.resolve(started.push(wanted)),
     },

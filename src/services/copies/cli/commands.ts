@@ -17,7 +17,7 @@ const copyName = text('COPY', async (admin) =>
   (await admin.get('/v1/copies')).copies.map(({ name }) => name),
 );
 const allowNetwork = flag(
-  "Let the copy reach this host and the internet. With the project's passwords, it can change real data there",
+  "Let the copy reach any network. With the project's passwords, it can change real data there",
 );
 const without = repeated(text('SERVICE'), 'Leave this service out of the copy');
 
