@@ -2,6 +2,7 @@
 import { parseSnapshotName, parseSnapshotReference } from '../../../lib/snapshot-names.js';
 import type { SnapshotMessage } from '../admin-routes.js';
 import type { AdminClient } from '../../../admin/client.js';
+import type { VolumeMessage } from '../../../admin/messages/volumes.js';
 import { exitCodes, Failure, NotFound, printLines, type Run } from '../../../cli/command.js';
 import {
   type ForceOption,
@@ -132,7 +133,6 @@ export const listSnapshots: Run<ListOptions & WhyOption, readonly JsonOf<typeof 
   const { volumes: all } = await admin.get('/v1/volumes');
   const withSnapshots = all.filter(({ status }) => status.snapshots !== undefined).map(({ name }) => name);
   const volumes = names.length > 0 ? names : withSnapshots;
-  const unlimited = all.filter(({ status }) => hasNoLimit(status)).map(({ name }) => name);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
   const failures = lists.filter((list) => list instanceof Failure);
   if (names.length > 0 && failures[0]) throw failures[0];
@@ -140,7 +140,7 @@ export const listSnapshots: Run<ListOptions & WhyOption, readonly JsonOf<typeof 
   const items = snapshots.map((one) => ({
     ...one,
     snapshot: referenceOf(one),
-    size: unlimited.includes(one.volume) ? NO_LIMIT : size(one.sizeBytes),
+    size: sizeOf(one, all),
     onDisk: onDisk(one),
   }));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'];
@@ -156,8 +156,9 @@ export const inspectSnapshots: Run<InspectOptions, readonly JsonOf<typeof snapsh
   { admin },
 ) => {
   const references = call.names.map((text) => asUsage(() => parseSnapshotReference(text)));
-  const results = references.map((reference) => findSnapshot(admin, reference));
-  return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
+  const { volumes } = await admin.get('/v1/volumes');
+  const results = await Promise.all(references.map((one) => findSnapshot(admin, one).catch(asFailure)));
+  return showFound(call, results, (snapshot) => detailsOf(snapshot, volumes));
 };
 
 export const removeSnapshots: Run<ForceOption, JsonOf<typeof removedJson>> = (call, { admin }) => {
@@ -204,6 +205,11 @@ function ageOf({ createdAt }: SnapshotMessage): string {
   return `${timeSince(createdAt)} ago`;
 }
 
+function sizeOf({ sizeBytes, volume }: SnapshotMessage, volumes: readonly VolumeMessage[]): string {
+  const isUnlimited = volumes.some(({ name, status }) => name === volume && hasNoLimit(status));
+  return isUnlimited ? NO_LIMIT : size(sizeBytes);
+}
+
 function onDisk({ isCopy, allocatedBytes }: SnapshotMessage): string {
   return isCopy ? size(allocatedBytes) : 'shared';
 }
@@ -212,14 +218,14 @@ function rowOf(snapshot: JsonOf<typeof snapshotRowJson>): readonly string[] {
   return [referenceOf(snapshot), ageOf(snapshot), snapshot.kind, snapshot.size, onDisk(snapshot)];
 }
 
-function detailsOf(snapshot: SnapshotMessage): string {
+function detailsOf(snapshot: SnapshotMessage, volumes: readonly VolumeMessage[]): string {
   return facts([
     ['Snapshot', referenceOf(snapshot)],
     ['Created', `${snapshot.createdAt} (${ageOf(snapshot)})`],
     ['Kind', snapshot.kind],
     ['Project', snapshot.project],
     ['Schedule', snapshot.periods?.join(', ')],
-    ['Size', size(snapshot.sizeBytes)],
+    ['Size', sizeOf(snapshot, volumes)],
     ['On disk', onDisk(snapshot)],
   ]);
 }
