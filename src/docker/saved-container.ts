@@ -80,6 +80,12 @@ export function imagesUsedBy({ image, mountedImages = [] }: SavedContainer): Sav
   return [...mountedImages, image];
 }
 
+/** The engine's description of a container does not have the digest of its image. */
+export function withKnownDigest(image: SavedImage, known: readonly SavedImage[]): SavedImage {
+  const same = known.find(({ id, reference }) => id === image.id && reference === image.reference);
+  return { ...same, ...image };
+}
+
 /**
  * Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new
  * container for its own.

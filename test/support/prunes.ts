@@ -61,8 +61,9 @@ export async function whileSuspended<Result>(
   return command;
 }
 
+/** Checks that no operation has left a pin. */
 export async function expectNoPins(host: LabHost): Promise<void> {
-  expect(await host.ok('ps', '-aq', '--filter', 'label=openebs.role=pin')).toBe('');
+  expect(await host.ok('ps', '-aq', '--filter', 'name=openebs-pin-')).toBe('');
 }
 
 /** Checks that `app` runs with all that `startPrunable` has given it. */

@@ -12,11 +12,14 @@ import { UPDATE_MS } from './updates/rule.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {
+  imagesUsedBy,
   inDependencyOrder,
   isRunning,
   observeNetwork,
   saveContainer,
+  type SavedContainer,
   type SavedImage,
+  withKnownDigest,
 } from '../../docker/saved-container.js';
 
 /** Names of volumes that belong to a project if they exist, even if no container or label refers to them. */
@@ -128,6 +131,26 @@ async function observeVolume(ctx: Ctx, core: Core, name: string, isMounted: bool
 export function savedImageOf(reference: string, { Id: id, RepoDigests }: Image): SavedImage {
   const digest = RepoDigests.find((one) => repositoryOf(one) === repositoryOf(reference));
   return digest === undefined ? { reference, id } : { reference, id, digest };
+}
+
+/**
+ * Describes the images of containers. One that a prune has deleted keeps its digest from `known`, because
+ * only that brings it back.
+ */
+export function observeImages(
+  ctx: Ctx,
+  { engine }: Pick<Core, 'engine'>,
+  containers: readonly SavedContainer[],
+  known: readonly SavedImage[],
+): Promise<SavedImage[]> {
+  const images = containers.flatMap(imagesUsedBy);
+  const used = new Map(images.map((image) => [`${image.reference} ${image.id}`, image]));
+  return Promise.all(
+    Array.from(used.values(), async (image) => {
+      const inspected = await engine.inspect(ctx, 'images', image.id);
+      return inspected ? savedImageOf(image.reference, inspected) : withKnownDigest(image, known);
+    }),
+  );
 }
 
 /** The engine leaves out the default registry. */

@@ -55,6 +55,15 @@ it('undoes an update after "down" and a prune, with all replicas', async ({ skip
   );
   expect(versions.split('\n')).toEqual(Array.from({ length: 3 }, () => String(VERSIONS - 1)));
 
+  // No registry has these images, so they survive even if the plugin is too slow to notice the stop.
+  const images = await shop.run('docker inspect --format {{.Image}} $(docker compose ps -q) | sort -u');
+  for (const image of images.split('\n'))
+    await waitFor('the image has a pin', async () => (await pins(`ancestor=${image}`)) !== '');
+  await shop.run(`docker rm --force $(docker compose ps -q) && ${PRUNE_ALL}`);
+  expect((await shop.run('docker images --quiet --no-trunc')).split('\n')).toEqual(
+    expect.arrayContaining(images.split('\n')),
+  );
+
   await shop.run('docker openebs project protect --yes -o updates=none');
   await waitFor('the pins are gone', async () => (await pins()) === '');
 });

@@ -66,7 +66,10 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await waitFor('the project runs', () => shop.inside('app', 'echo runs'), { ignoreErrors: true });
     await openebsOk(host, 'project inspect shop').catch(() => '');
     expect(await updatesOf(host, 'shop')).toEqual([]);
-    await waitFor('the pins of the stops have ended', async () => (await pins()).length === 0);
+    await waitFor(
+      'both images have a pin, because no registry has them',
+      async () => (await pins()).length === 2,
+    );
   });
 
   it('gets one for a migration and the up that follows, and is rolled back after a prune', async () => {
@@ -276,8 +279,8 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await pull();
     await shop.run('docker compose up -d');
     expect(await updatesOf(host, 'shop')).toHaveLength(before.length + 1);
-    await waitFor('the former image has its pin', async () => (await pins()).length === 1);
+    await waitFor('the former image has a pin too', async () => (await pins()).length === 3);
     await shop.run('docker openebs project unprotect shop --yes');
-    await waitFor('the pin is gone', async () => (await pins()).length === 0);
+    await waitFor('the pins are gone', async () => (await pins()).length === 0);
   });
 });

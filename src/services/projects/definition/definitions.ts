@@ -15,7 +15,7 @@ import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { projectOf } from '../../../docker/container-spec.js';
 import { isOwnDriver } from '../../../docker/containers.js';
-import { imagesUsedBy, type SavedContainer } from '../../../docker/saved-container.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { AppError } from '../../../errors.js';
@@ -32,7 +32,7 @@ import {
   withMountedFilesOf,
 } from '../model/deployment.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
-import { observeProject, savedImageOf } from '../observation.js';
+import { observeImages, observeProject } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
@@ -135,7 +135,7 @@ export class Definitions {
   ): Promise<Definition> {
     if (overtaken.containers.length === 0) return stored;
     const next = definitionAfter(stored, overtaken, now);
-    const images = await this.#imagesOf(ctx, next.containers);
+    const images = await observeImages(ctx, this.#deps, next.containers, next.deployment.images);
     const definition = { ...next, deployment: { ...next.deployment, images } };
     await this.#replace(ctx, stored, definition);
     return definition;
@@ -413,7 +413,8 @@ export class Definitions {
     const read = isGone
       ? await this.#read(ctx, project, { source, home, files: stored.deployment.files }, containers)
       : present;
-    return { ...read, home, services: null, volumes: [], images: await this.#imagesOf(ctx, containers) };
+    const images = await observeImages(ctx, this.#deps, containers, stored?.deployment.images ?? []);
+    return { ...read, home, services: null, volumes: [], images };
   }
 
   /** A move or a failover has put copies on this host, so they take the place of a home that is lost. */
@@ -431,17 +432,6 @@ export class Definitions {
     return atHome?.files.some(({ path }) => source.files.includes(path))
       ? atHome
       : this.readHere(ctx, { ...request, project, asRead }, files);
-  }
-
-  async #imagesOf(ctx: Ctx, containers: readonly SavedContainer[]): Promise<Deployment['images']> {
-    const images = containers.flatMap(imagesUsedBy);
-    const used = new Map(images.map((image) => [`${image.reference} ${image.id}`, image]));
-    return Promise.all(
-      Array.from(used.values(), async (image) => {
-        const inspected = await this.#deps.engine.inspect(ctx, 'images', image.id);
-        return inspected ? savedImageOf(image.reference, inspected) : image;
-      }),
-    );
   }
 }
 

@@ -9,6 +9,7 @@ import {
   observeNetwork,
   type SavedImage,
   type SavedNetwork,
+  withKnownDigest,
 } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { unlessAborted } from '../../../lib/sleep.js';
@@ -170,7 +171,8 @@ async function stateOfRemoved(
 /** Without containers, the next `compose up` would run the newer image on the older data. */
 function neededImages(manifest: Manifest): SavedImage[] {
   const { containers, deployment } = manifest;
-  if (containers.length > 0) return containers.flatMap(imagesUsedBy);
+  if (containers.length > 0)
+    return containers.flatMap(imagesUsedBy).map((image) => withKnownDigest(image, deployment.images));
   const services = (deployment.services ?? []).filter(({ isDefault }) => isDefault);
   return imagesOf(manifest).filter(({ reference }) => services.some(({ image }) => image === reference));
 }

@@ -8,9 +8,13 @@
  * image of the project or of its newest update gets a pin while no container of the project runs it. The pin
  * starts at the first sign of an update or a stop, because such a prune can follow at once. After a rollback,
  * the newer image gets one.
+ *
+ * Docker does not wait for a pin, so on a busy host the prune can be quicker. A pull by its digest brings
+ * such an image back. An image that no registry has would be lost, so it has its pin all the time.
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
+import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { imagesUsedBy, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
 import { SharedCalls } from '../../../lib/shared-calls.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
@@ -19,6 +23,7 @@ import type { ProjectDeps } from '../deps.js';
 import { keepImage, keepImages, releaseImages } from '../snapshots/kept-images.js';
 import type { Definition } from '../model/definition.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
+import { savedImageOf } from '../observation.js';
 import { isRunningState, settledContainers } from './former-containers.js';
 
 const PREFIX = 'openebs-undo-';
@@ -179,8 +184,16 @@ export class UpdateImages {
     const used = new Set(running.flatMap(imagesUsedBy).map(({ id }) => id));
     const endangered = new Set(needed.map(({ id }) => id).filter((id) => !used.has(id)));
     for (const image of containers.flatMap(imagesUsedBy))
-      if (await this.#hasLostItsTag(ctx, image)) endangered.add(image.id);
+      if ((await this.#isOnlyHere(ctx, image)) || (await this.#hasLostItsTag(ctx, image)))
+        endangered.add(image.id);
     return [...endangered];
+  }
+
+  /** The containerd image store also gives a digest to what Compose has built. */
+  async #isOnlyHere(ctx: Ctx, { id, reference }: SavedImage): Promise<boolean> {
+    const image = await this.#deps.engine.inspect(ctx, 'images', id);
+    if (image === null) return false;
+    return savedImageOf(reference, image).digest === undefined || PROJECT_LABEL in image.Config.Labels;
   }
 
   async #hasLostItsTag(ctx: Ctx, { id, reference }: SavedImage): Promise<boolean> {

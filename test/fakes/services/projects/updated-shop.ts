@@ -8,6 +8,7 @@ import { DEPENDS_ON_LABEL, PROJECT_LABEL } from '../../../../src/docker/containe
 import { mountsOf, serviceOf } from '../../../../src/docker/container-spec.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
+import { repositoryOf } from '../../../../src/services/projects/observation.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import type { FakeContainer } from '../../memory-engine.js';
 import { ctx } from '../../volume-host.js';
@@ -118,6 +119,7 @@ export class UpdatedShop extends ProjectHost {
 
   override pull(reference: string, version: string): string {
     const id = super.pull(reference, version);
+    this.engine.imageFacts.set(id, { RepoDigests: [`${repositoryOf(reference)}@${id}`] });
     this.#report({ type: 'image', action: 'pull', actorId: reference, attributes: { name: reference } });
     return id;
   }

@@ -1,5 +1,6 @@
 /** How long the snapshots of updates and their images stay. */
 import { describe, expect, it } from 'vitest';
+import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { AppError } from '../../../../../src/errors.js';
 import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -153,6 +154,33 @@ describe('the former image', () => {
     await shop.composeUp();
     await expectKept(shop, [first], [ofDb, first, second]);
     expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
+  });
+
+  it('can be pulled again if a prune was quicker than its pin', async () => {
+    const { first, shop } = await open();
+    await shop.composeDown();
+    shop.engine.images.delete(first);
+    shop.pull(web.image, 'second');
+    await shop.composeUp();
+    const [snapshot] = await listed(shop);
+    expect(snapshot?.blockers.join()).toMatch(new RegExp(`"docker pull \\S+@${first}"`));
+    shop.engine.images.set(first, {});
+    expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
+  });
+
+  it.for([
+    ['has no digest', {}],
+    ['Compose has built', { RepoDigests: ['web@sha256:1'], Config: { Labels: { [PROJECT_LABEL]: 'shop' } } }],
+  ] as const)('has a pin while it runs if it is one that %s', async ([, facts]) => {
+    const { first, ofDb, shop } = await open();
+    const built = shop.pull(web.image, 'built');
+    shop.engine.imageFacts.set(built, facts);
+    await shop.composeUp();
+    await shop.service.remove(ctx, 'shop', (await shop.updates())[0]!.name);
+    await expectKept(shop, [built], [ofDb, built]);
+    for (const name of [...shop.engine.containers.keys()]) shop.engine.containers.delete(name);
+    shop.engine.pruneAll();
+    expect([built, first].map((id) => shop.engine.images.has(id))).toEqual([true, false]);
   });
 
   it('loses its pin with the next update, and its tag with its snapshot', async () => {
