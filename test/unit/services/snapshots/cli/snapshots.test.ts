@@ -4,11 +4,13 @@ import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes, Failure } from '../../../../../src/cli/command.js';
 import {
   createSnapshot,
+  inspectSnapshots,
   listSnapshots,
   removeSnapshots,
   rollBack,
 } from '../../../../../src/services/snapshots/cli/snapshots.js';
 import type { SnapshotCost } from '../../../../../src/dataplane/pools/snapshots.js';
+import { UP_TO_DISK } from '../../../../../src/lib/size.js';
 import { runAsUser } from '../../../../support/run-as-user.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -126,3 +128,19 @@ it('a rollback needs root', async () => {
     'this command needs root. Run:\n  sudo docker openebs snapshot rollback db@noon --restart\n',
   );
 });
+
+it.each([
+  [UP_TO_DISK, 'no limit'],
+  [0, '64 GiB'],
+])(
+  'shows the size of a snapshot only if its volume has a limit (autogrow %d)',
+  async (autogrowBytes, size) => {
+    const volumes = [{ name: 'db', status: { snapshots: 1, autogrowBytes, provision: 'thin' } }];
+    const snapshots = [{ ...snapshot, kind: 'manual', sizeBytes: 64 * GIB, whyKept: [] }];
+    const context = stub<CommandContext>({
+      admin: adminClientOf(() => Promise.resolve({ volumes, snapshots })),
+    });
+    expect((await listSnapshots({ names: [], options: { filter: [] } }, context)).text).toContain(size);
+    expect((await inspectSnapshots({ names: ['db@first'], options: {} }, context)).text).toContain(size);
+  },
+);
