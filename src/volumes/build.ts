@@ -50,6 +50,7 @@ import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
 import { PATH_LIST_FILE, PathList, readPathList } from './paths/list.js';
 import { PathMounts } from './paths/path-mounts.js';
+import { CephIncarnations } from './pools/ceph-incarnations.js';
 import { followMonitors } from './pools/ceph-monitors.js';
 import { CephPools } from './pools/ceph-pools.js';
 import { type ImageImport, importImage } from './pools/image-import.js';
@@ -250,10 +251,12 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string, growth: P
   const recordsAreCurrent = () => cache.current;
   const initiators = { roles, mounter, cluster, drainSeconds, isBusy: fileSystems.isBusy };
   const { ceph, cephKind } = buildCeph(ctx, parts);
+  const incarnations = new CephIncarnations(ctx, { ceph, records: parts.records, liveness: parts.liveness });
+  const rbdAccess = incarnations.guard(createRbdAccess({ ...initiators, ceph }));
   const ownAccess = createCombinedAccess({ direct, iscsi: createIscsiAccess(initiators) });
   return {
     pools: createPools(createFilePools({ paths: poolPaths, mounter }), [cephKind]),
-    access: addSharedAccess(ownAccess, cephKind, createRbdAccess({ ...initiators, ceph })),
+    access: addSharedAccess(ownAccess, cephKind, rbdAccess),
     ceph,
     fileGuard: createFileGuard(poolPaths, mounter),
     hiddenFiles,
@@ -286,7 +289,8 @@ function buildCeph(
     ceph,
     jobs,
     node,
-    requireOwned: (caller, pool) => new Ownership(ceph, pool).require(caller, records.clusterId()),
+    requireOwned: (caller, pool) =>
+      new Ownership(ceph, pool).require(caller, records.clusterId(), records.incarnation()),
     isAttached: (id) => records.holder(id) !== undefined,
   });
   return { ceph, cephKind: { ...kind, has: (name) => records.cephPools.has(name) } };

@@ -95,7 +95,7 @@ export class ModelRbd {
       jobs: this.jobs,
       node,
       isAttached: (volumeId) => this.attached.has(volumeId),
-      requireOwned: (caller, pool) => new Ownership(this.ceph, pool).require(caller, 'ours'),
+      requireOwned: (caller, pool) => new Ownership(this.ceph, pool).require(caller, 'ours', 0),
     }).of(name);
   }
 
@@ -137,7 +137,7 @@ export class ModelRbd {
     run: (_ctx, _pool, command) => {
       const result = (stdout: string) =>
         Promise.resolve({ code: 0, stdout: Buffer.from(stdout, 'latin1'), stderr: '' });
-      if (command[0] === 'rados') return result(this.owner);
+      if (command[0] === 'rados') return result(command.includes('openebs.cluster') ? this.owner : '');
       if (command[0] === 'sh') return result(this.#image(command[4]!).text);
       this.#requireRoom();
       return result(`00000000:  ${'00 '.repeat(16)}\n`.repeat(256));
@@ -297,4 +297,17 @@ async function receive(image: ModelImage, socket: NodeJS.ReadWriteStream): Promi
   const text = String((await once(socket, 'data'))[0]).slice(0, -1);
   socket.write(`received ${String(text === image.text ? 0 : OBJECT_BYTES)}\n`);
   image.text = text;
+}
+
+/** The objects of a pool, and `rados get`, `put` and `rm` for them. */
+export function createRadosObjects(): { objects: Map<string, string>; run: Ceph['run'] } {
+  const objects = new Map<string, string>();
+  const run: Ceph['run'] = (_ctx, _pool, [, , , verb, name = ''], options) => {
+    if (verb === 'put') objects.set(name, String(options?.input));
+    const found = objects.get(name);
+    if (verb === 'rm') objects.delete(name);
+    const stderr = found === undefined ? `error getting docker/${name}: (2) No such file or directory` : '';
+    return Promise.resolve({ code: found === undefined ? 1 : 0, stdout: Buffer.from(found ?? ''), stderr });
+  };
+  return { objects, run };
 }

@@ -44,7 +44,7 @@ export interface CephPoolsDeps {
 
 export const cephPoolRequestShape = cephPoolShape.extend({
   isDefault: z.boolean().optional(),
-  /** Takes the pool although another cluster has marked it. */
+  /** Takes the pool although another cluster has marked it, or a later incarnation of this one. */
   force: z.boolean().optional(),
 });
 /** What `pool create` has found in Ceph's files. */
@@ -166,13 +166,20 @@ export class CephPools {
       await listImages(ctx, ceph, pool);
       if (!force) await this.#rejectIfForeign(ctx, pool);
       const limited = await this.#withCheckedUser(ctx, pool);
-      await new Ownership(ceph, limited).acquire(ctx, this.#cluster());
+      await this.#mark(ctx, limited, force);
       const { fsid, key: secret, monitors, user } = limited;
       const record = await this.#record(ctx, { ...given, fsid, monitors, secret, user });
       if (isDefault) await this.setDefault(ctx, pool.name);
       const ofUser = `the hosts use the limited user client.${user}. The key of client.${pool.user} is not stored`;
       return [...(user === pool.user ? [] : [ofUser]), ...remarksOn(await this.#view(ctx, record))];
     });
+  }
+
+  async #mark(ctx: Ctx, pool: CephPool, force: boolean): Promise<void> {
+    const { ceph, records } = this.#deps;
+    const mark = new Ownership(ceph, pool);
+    await mark.acquire(ctx, this.#cluster());
+    if (force) await mark.writeIncarnation(ctx, this.#cluster(), records.incarnation());
   }
 
   /**
@@ -282,9 +289,11 @@ export class CephPools {
     await repeat(name, () => records.cephPools.delete(ctx, name, check));
     if (!record) return '';
     const mark = new Ownership(ceph, cephPoolOf(record));
-    await mark.release(withDeadline(ctx, RELEASE_MS), cluster).catch((err: unknown) => {
-      ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
-    });
+    await mark
+      .release(withDeadline(ctx, RELEASE_MS), cluster, records.incarnation())
+      .catch((err: unknown) => {
+        ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
+      });
     return `RBD pool ${sourceOf(record)} and user client.${record.user} stay in Ceph`;
   }
 
@@ -429,7 +438,11 @@ export class CephPools {
 
   #checkHere(pool: CephPoolRecord): Promise<CephHealth> {
     const { ceph, records } = this.#deps;
-    const known = { cluster: records.clusterId(), stalled: this.#stalledVolumes(pool.name) };
+    const known = {
+      cluster: records.clusterId(),
+      incarnation: records.incarnation(),
+      stalled: this.#stalledVolumes(pool.name),
+    };
     const check =
       this.#checks.get(pool.name) ??
       checkHealth(this.#life, ceph, cephPoolOf(pool), known).finally(() => this.#checks.delete(pool.name));

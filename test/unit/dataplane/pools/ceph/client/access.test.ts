@@ -11,7 +11,7 @@ import { Ownership } from '../../../../../../src/dataplane/pools/ceph/client/own
 import { checkPermissions, logIn } from '../../../../../../src/dataplane/pools/ceph/client/permissions.js';
 import { canWrite } from '../../../../../../src/dataplane/pools/ceph/client/write-test.js';
 import { AppError } from '../../../../../../src/errors.js';
-import { CEPH_POOL, ctx } from '../../../../../fakes/rbd.js';
+import { CEPH_POOL, createRadosObjects, ctx } from '../../../../../fakes/rbd.js';
 import { stub } from '../../../../../support/stub.js';
 
 const resultOf = (code: number, stdout = '', stderr = ''): Promise<CephResult> =>
@@ -19,23 +19,16 @@ const resultOf = (code: number, stdout = '', stderr = ''): Promise<CephResult> =
 
 describe('the mark of the cluster', () => {
   it('is removed only by that cluster, and keeps the others out', async () => {
-    const objects = new Map<string, string>();
-    const run: Ceph['run'] = (_ctx, _pool, [, , , verb, name = ''], options) => {
-      if (verb === 'put') objects.set(name, String(options?.input));
-      if (!objects.has(name))
-        return resultOf(1, '', `error getting docker/${name}: (2) No such file or directory`);
-      if (verb === 'rm') objects.delete(name);
-      return resultOf(0, objects.get(name));
-    };
+    const { objects, run } = createRadosObjects();
     const mark = new Ownership({ run }, CEPH_POOL);
-    await mark.require(ctx, 'theirs');
+    await mark.require(ctx, 'theirs', 0);
     await mark.acquire(ctx, 'ours');
     await mark.tryWrite(ctx);
-    await mark.release(ctx, 'theirs');
-    await mark.require(ctx, 'ours');
+    await mark.release(ctx, 'theirs', 0);
+    await mark.require(ctx, 'ours', 0);
     for (const cluster of ['theirs', null])
-      await expect(mark.require(ctx, cluster)).rejects.toMatchObject({ code: 'conflict' });
-    await mark.release(ctx, 'ours');
+      await expect(mark.require(ctx, cluster, 0)).rejects.toMatchObject({ code: 'conflict' });
+    await mark.release(ctx, 'ours', 0);
     expect(objects.size).toBe(0);
   });
 
@@ -44,7 +37,7 @@ describe('the mark of the cluster', () => {
     ['error getting docker/openebs.cluster: (110) Connection timed out', 'unavailable'],
   ])('does not count as absent after "%s"', async (stderr, code) => {
     const mark = new Ownership({ run: () => resultOf(1, '', stderr) }, CEPH_POOL);
-    await expect(mark.require(ctx, 'ours')).rejects.toMatchObject({ code });
+    await expect(mark.require(ctx, 'ours', 0)).rejects.toMatchObject({ code });
   });
 });
 
