@@ -86,6 +86,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const transition = applyTransition(ctx, {
     paths,
     roles,
+    services: plugin.services,
     removePins: (caller) => removeAllPins(caller, { engine, paths }),
     keepCluster: (cluster) => saveCluster(paths, cluster),
     disable: async (caller) => engine.disablePlugin(caller, await readPluginId()),

@@ -10,7 +10,7 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { poolMarker } from '../dataplane/pools/file/layout.js';
 import type { Engine } from '../docker/engine.js';
-import { removeDurably } from '../lib/files.js';
+import { childOf, removeDurably } from '../lib/files.js';
 import { Format } from '../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -18,6 +18,7 @@ import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { carriedFile, carriedShape, keepCarried } from './carrying/insertion.js';
 import { installAuthority } from './certificates/authority.js';
+import type { ClusterExtension } from './extension.js';
 import { joinAnswer } from './join/protocol.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';
 import { archiveMemberData } from './members/member-identity.js';
@@ -77,9 +78,16 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
   return readJsonFile(paths.view(paths.transition), transitionFormat, damaged);
 }
 
+/** What a service keeps in the state directory (services/service.ts). */
+interface ServiceFiles {
+  readonly files?: readonly string[];
+  readonly cluster?: ClusterExtension;
+}
+
 export interface TransitionParts {
   readonly paths: HostPaths;
   readonly roles: RoleContainers;
+  readonly services: readonly ServiceFiles[];
   readonly removePins: (ctx: Ctx) => Promise<void>;
   /** Stores the ID of the cluster to which this host belongs from now on. */
   readonly keepCluster: (cluster: string) => Promise<void>;
@@ -154,12 +162,12 @@ const GRACE_SECONDS = 10;
 async function carryOutTeardown(
   ctx: Ctx,
   { id, purge, cluster }: Extract<Transition, { kind: 'teardown' }>,
-  { paths, roles, removePins, disable }: TransitionParts,
+  { paths, roles, services, removePins, disable }: TransitionParts,
 ): Promise<never> {
   for (const name of await roles.list()) await roles.remove(ctx, name, GRACE_SECONDS);
   await removePins(ctx);
   await failPoint('after teardown engine');
-  if (purge) await removeState(paths);
+  if (purge) await removeState(paths, services);
   else await writeJsonFile(paths.view(paths.finishedTeardown), teardownMarkFormat, { id });
   await failPoint('after teardown files');
   await removeDurably(paths.view(paths.transition));
@@ -187,9 +195,13 @@ export function ownFiles(paths: HostPaths): string[] {
 }
 
 /** Keeps pools that still contain files: these files belong to no volume of the cluster. */
-async function removeState(paths: HostPaths): Promise<void> {
-  const ofPools = [paths.poolIds, paths.poolDisks].map(paths.view);
-  for (const one of [...ownFiles(paths), ...ofPools]) await rm(one, { recursive: true, force: true });
+async function removeState(paths: HostPaths, services: readonly ServiceFiles[]): Promise<void> {
+  const ofServices = services
+    .filter(({ cluster }) => cluster?.keepsFiles !== true)
+    .flatMap(({ files = [] }) => files.map((name) => childOf(paths.state, name)));
+  const ofVolumes = [paths.poolIds, paths.poolDisks, paths.poolClaims, paths.populating, paths.operations];
+  const all = [...[...ofServices, ...ofVolumes].map(paths.view), ...ownFiles(paths)];
+  for (const one of all) await rm(one, { recursive: true, force: true });
   for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
     await rm(paths.view(poolMarker(paths, pool))).catch(() => undefined);
     await rmdir(paths.view(paths.pool(pool))).catch(() => undefined);

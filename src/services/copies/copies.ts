@@ -40,7 +40,7 @@ export interface NewCopy extends CopyRecord, CopyLimits {
 }
 
 /** In the state directory. Programs that manage stacks would take a trial beside its project for a stack. */
-const TRIALS = 'trials';
+export const TRIALS = 'trials';
 const ROOT = { uid: 0, gid: 0 };
 
 export class Copies {

@@ -5,7 +5,7 @@ import type { ServicePlugin } from '../service.js';
 import { snapshotsPlugin } from '../snapshots/front.js';
 import { copyRoutes } from './admin-routes.js';
 import { closeBridges } from './containers.js';
-import { Copies } from './copies.js';
+import { Copies, TRIALS } from './copies.js';
 import type { CopyDeps } from './deps.js';
 import { sysctlWriter } from './isolation/network.js';
 import { CopyStore } from './record.js';
@@ -15,7 +15,7 @@ const COPIES_DIRECTORY = 'copies';
 const [LEASES, BRIDGES] = ['leases', 'bridges'];
 
 export const plugin: ServicePlugin<Pick<Copies, 'create'>> = {
-  files: [COPIES_DIRECTORY],
+  files: [COPIES_DIRECTORY, TRIALS],
   start(ctx, core, apiOf) {
     const { paths } = core;
     const store = new CopyStore(paths.view(path.join(paths.state, COPIES_DIRECTORY)));

@@ -33,7 +33,8 @@ const EVENTS_MS = 500;
 export const plugin: ServicePlugin<null> = {
   status,
   files: [HOST_FILE],
-  cluster: { cachedRecords: { [NETWORKS_KEY]: networksRecord.format } },
+  // After a purge, the host needs its file to leave the Swarm.
+  cluster: { cachedRecords: { [NETWORKS_KEY]: networksRecord.format }, keepsFiles: true },
   start(ctx, core, apiOf) {
     const { clusterId, config, engine, link, paths } = core;
     const ofPins = { cluster: clusterId, engine, paths };

@@ -13,6 +13,7 @@ export const clusterExtension: ClusterExtension = {
     return `it has a copy of pool ${record.name}. "docker openebs cluster leave" moves that to the other hosts first`;
   },
   // A copy of any other pool stays, like all data without a record.
+  keepsFiles: true,
   async purge(ctx, state, paths) {
     const [record, member] = [await readRecord(ctx, state), await readMemberFile(paths).catch(() => null)];
     if (member !== null && member.pool.fsid === record?.fsid) await eraseCopy(ctx, paths, member);

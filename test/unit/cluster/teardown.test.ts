@@ -409,6 +409,7 @@ async function finish(paths: HostPaths, node: string, names: string[]): Promise<
   const end = applyTransition(mortal, {
     paths,
     roles: stub(rolesOf(node, names)),
+    services: [],
     removePins,
     keepCluster,
     disable,

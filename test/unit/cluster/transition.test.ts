@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -7,18 +7,23 @@ import { readCachedEntries, seedCache } from '../../../src/cluster/state/record-
 import { records } from '../../../src/cluster/state/records.js';
 import { applyTransition, decideTransition, type TransitionParts } from '../../../src/cluster/transition.js';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
+import { loadPlugins } from '../../../src/services/list.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
+
+function makePaths() {
+  const root = mkdtempSync(join(tmpdir(), 'transition-'));
+  onTestFinished(() => {
+    rmSync(root, { recursive: true });
+  });
+  return createHostPaths(root, '/mnt');
+}
 
 it.each([
   ['keeps the cache for a state backup of the same cluster', 'present', true],
   ['drops the cache for a state backup of another cluster', 'former', false],
 ])('a restore %s', async (_what, cluster, isKept) => {
-  const root = mkdtempSync(join(tmpdir(), 'transition-'));
-  onTestFinished(() => {
-    rmSync(root, { recursive: true });
-  });
-  const paths = createHostPaths(root, '/mnt');
+  const paths = makePaths();
   const file = paths.view(paths.recordCache);
   mkdirSync(paths.view(paths.cache), { recursive: true });
   await seedCache(file, [
@@ -30,4 +35,33 @@ it.each([
   await applyTransition(ctx, stub<TransitionParts>({ paths, keepCluster }));
   expect(keepCluster).toHaveBeenCalledWith(cluster);
   expect((await readCachedEntries(file, keys.volumes)) !== null).toBe(isKept);
+});
+
+const services = await loadPlugins();
+
+it("a purge deletes the files of the services, but not a copy of a pool, the note of a Swarm, or a user's file", async () => {
+  const paths = makePaths();
+  const state = paths.view(paths.state);
+  const names = [...services.flatMap(({ files = [] }) => files), 'operations', 'pool-claims', 'of-a-user'];
+  for (const name of names) {
+    mkdirSync(join(state, name), { recursive: true });
+    writeFileSync(join(state, name, 'file'), '');
+  }
+  await decideTransition(paths, { kind: 'teardown', cluster: 'ours', id: 'last', purge: true });
+  const life = new AbortController();
+  const parts = stub<TransitionParts>({
+    paths,
+    services,
+    roles: stub({ list: () => Promise.resolve([]) }),
+    removePins: () => Promise.resolve(),
+    disable() {
+      setImmediate(() => {
+        life.abort(new Error('SIGTERM'));
+      });
+      return Promise.resolve();
+    },
+  });
+  await expect(applyTransition({ ...ctx, signal: life.signal }, parts)).rejects.toThrow('SIGTERM');
+  const kept = ['networks.json', 'of-a-user', 'replicated'].filter((name) => names.includes(name));
+  expect(readdirSync(state).sort()).toEqual(kept);
 });

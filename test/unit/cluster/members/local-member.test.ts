@@ -375,6 +375,7 @@ describe('a change to another cluster, with a process that dies at each fail poi
         list: () => Promise.resolve([]),
         remove: (_ctx, name) => Promise.resolve(void log.push(`remove ${name}`)),
       }),
+      services: [],
       removePins: () => Promise.reject(new Error('only a teardown removes the pins')),
       keepCluster: (cluster) => Promise.resolve(void log.push(`cluster ${cluster}`)),
       disable: () => Promise.reject(new Error('only a teardown disables the plugin')),
