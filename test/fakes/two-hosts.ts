@@ -1,6 +1,7 @@
 /**
- * Two hosts of the volume service in memory, each with its disk, which lose power, recover, leave and join.
- * The steps between two processes call the code that the plugin calls.
+ * Two hosts of the volume service in memory, each with its disk, which mount each other's volumes, lose
+ * power or the network, recover, leave and join. The steps between two processes call the code that the
+ * plugin calls.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,10 +16,11 @@ import {
 import { loadStateBackup } from '../../src/cluster/state-backup/replace-etcd.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
-import type { State } from '../../src/cluster/state/state.js';
+import type { State, Watch, WatchEvent } from '../../src/cluster/state/state.js';
 import { AppError } from '../../src/errors.js';
 import { sleep } from '../../src/lib/sleep.js';
 import type { ConnectedDeps } from '../../src/volumes/connected-deps.js';
+import { fakeDevice } from './data-plane.js';
 import { createMemoryState } from './memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from './volume-host.js';
 
@@ -31,6 +33,8 @@ export interface Etcd {
 }
 
 let clusters = 0;
+/** Numbers the devices of initiators, above those of the data plane. */
+let initiators = 1_000_000;
 
 export class Machine {
   readonly node: string;
@@ -43,7 +47,12 @@ export class Machine {
   plugin: (VolumeProcess & { readonly deps: ConnectedDeps }) | null = null;
   /** By volume name: the ID that its container has mounted. */
   readonly containers = new Map<string, string>();
+  /** It runs, but the other host cannot tell. */
+  isCutOff = false;
   #life = new AbortController();
+  /** By volume ID: the account that its target admitted when this host lost power (Target.pm). */
+  readonly #lostAccounts = new Map<string, string>();
+  readonly #missedEvents: (() => void)[] = [];
 
   /** Starts two hosts, each on its own. Close both. */
   static async startTwo(): Promise<[Machine, Machine]> {
@@ -59,24 +68,36 @@ export class Machine {
     this.node = node;
     const memory = new Proxy({} as State, {
       get: (_target, name: keyof State) => {
+        if (name === 'watch') return this.#watch.bind(this);
         const { state } = this.etcd;
         return (state[name] as ((...args: unknown[]) => unknown) | undefined)?.bind(state);
       },
     });
     const unavailableMs = (other: string) => (other === node || this.isWithOther() ? 0 : 3_600_000);
     this.host = createVolumeHost('auto', { node, memory, unavailableMs });
-    this.host.changed = { mountTimeoutMs: 1000 };
+    // Nothing listens there. With loopback, the plugin would refuse each mount on the other host.
+    this.host.changed = { mountTimeoutMs: 1000, targetAddress: '0.0.0.0' };
     this.host.extensions = [{ cluster: { cachedRecords: { [keys.cluster]: records.cluster.format } } }];
     this.host.users = (name) => (this.containers.has(name) ? ['app'] : []);
     this.#attachOverNetwork();
+    this.#guardTargets();
   }
 
   get hasEtcd(): boolean {
-    return this.plugin !== null && this.etcd.member.plugin !== null && this.etcd.member.etcd === this.etcd;
+    return this.plugin !== null && this.#reachesEtcd();
+  }
+
+  #reachesEtcd(): boolean {
+    const { member } = this.etcd;
+    return member === this || (this.reaches(member) && member.etcd === this.etcd);
+  }
+
+  reaches(other: Machine): boolean {
+    return other.plugin !== null && !other.isCutOff && !this.isCutOff;
   }
 
   isWithOther(): boolean {
-    return this.other.plugin !== null && this.other.etcd === this.etcd;
+    return this.reaches(this.other) && this.other.etcd === this.etcd;
   }
 
   stores(id: string): boolean {
@@ -85,14 +106,18 @@ export class Machine {
 
   /** True if a write of this host to the volume would be acknowledged now. */
   canWrite(id: string): boolean {
-    const device = this.host.plane.world.devices.get(id);
-    if (this.plugin === null || device === undefined) return false;
+    const { devices, mounts } = this.host.plane.world;
+    const device = devices.get(id);
+    if (this.plugin === null || device === undefined || ![...mounts.values()].includes(device.device))
+      return false;
     return device.kind === 'direct' ? this.stores(id) : this.other.#admits(id, device.account.chapSecret);
   }
 
+  /** The target does not care which cluster the other host belongs to. */
   #admits(id: string, secret: string): boolean {
-    const target = this.host.plane.world.targets.get(id);
-    return this.plugin !== null && target?.isDirect === false && target.admit?.chapSecret === secret;
+    const { admit, isDirect } = this.host.plane.world.targets.get(id) ?? {};
+    const isLost = admit?.chapUser === this.#lostAccounts.get(id);
+    return this.other.reaches(this) && isDirect === false && admit?.chapSecret === secret && !isLost;
   }
 
   /** The data plane in memory knows only its own targets. */
@@ -102,14 +127,46 @@ export class Machine {
     const remotely: typeof attach = async (caller, spec) => {
       const { account, volumeId } = spec;
       if (this.stores(volumeId)) return attach(caller, spec);
+      const present = await access.observe(caller, volumeId);
+      if (present.isFor(spec)) return present.path!;
+      if (present.state !== 'absent') await access.detach(caller, volumeId);
       while (!this.other.#admits(volumeId, account.chapSecret)) {
-        if (caller.signal.aborted || !this.isWithOther()) throw new AppError('unavailable', 'no login');
+        if (caller.signal.aborted || !this.isWithOther() || !this.other.stores(volumeId))
+          throw new AppError('unavailable', 'no login');
         await sleep(1);
       }
-      world.targets.set(volumeId, this.other.host.plane.world.targets.get(volumeId)!);
-      return attach(caller, spec).finally(() => world.targets.delete(volumeId));
+      const device = fakeDevice(initiators++);
+      world.devices.set(volumeId, { ...spec, device });
+      return device;
     };
     Object.assign(access, { attach: remotely });
+  }
+
+  /** Adds the rules of the real targets that only another host can notice. */
+  #guardTargets(): void {
+    const { targets, world } = this.host.plane;
+    const real = { ...targets };
+    targets.observe = async (caller, replica) => ({
+      ...(await real.observe(caller, replica)),
+      lostAccount: this.#lostAccounts.get(replica.volumeId) ?? null,
+    });
+    targets.ensure = (caller, spec) => {
+      const isOlder = (spec.admit?.epoch ?? Infinity) < (world.targets.get(spec.volumeId)?.admit?.epoch ?? 0);
+      return isOlder && this.plugin?.deps.records.current !== true
+        ? Promise.reject(new AppError('unavailable', 'the copy of the records is too old'))
+        : real.ensure(caller, spec);
+    };
+  }
+
+  /** While etcd is out of reach, the events of a watch wait. */
+  #watch(prefix: string, listener: (event: WatchEvent) => void): Watch {
+    return this.etcd.state.watch(prefix, (event) => {
+      if (!this.host.stateAway) listener(event);
+      else
+        this.#missedEvents.push(() => {
+          listener(event);
+        });
+    });
   }
 
   /** Runs a call in its plugin. */
@@ -122,7 +179,7 @@ export class Machine {
   async restart(etcd = this.etcd): Promise<void> {
     this.#stop();
     this.etcd = etcd;
-    this.host.stateAway = etcd.member !== this && (etcd.member.plugin === null || etcd.member.etcd !== etcd);
+    this.host.stateAway = !this.#reachesEtcd();
     if (!this.host.stateAway) await this.register();
     const plugin = (await this.host.start()) as NonNullable<Machine['plugin']>;
     const { signal } = (this.#life = new AbortController());
@@ -131,7 +188,7 @@ export class Machine {
       upkeep.follow({ ...ctx, signal });
       return Promise.resolve();
     });
-    this.#tellOther();
+    this.other.#followNetwork();
   }
 
   async register(): Promise<void> {
@@ -143,21 +200,31 @@ export class Machine {
   /** Its containers stay in `containers`, as with a restart policy. */
   powerOff(): void {
     this.#stop();
-    const { devices, mounts } = this.host.plane.world;
+    const { devices, mounts, targets } = this.host.plane.world;
+    for (const [id, { admit, isLocal }] of targets)
+      if (admit !== null && !isLocal) this.#lostAccounts.set(id, admit.chapUser);
     devices.clear();
     mounts.clear();
     rmSync(join(this.host.directory, 'run/mounts.json'), { force: true });
-    this.#tellOther();
+    this.other.#followNetwork();
+  }
+
+  setCutOff(isCutOff: boolean): void {
+    this.isCutOff = isCutOff;
+    for (const machine of [this, this.other]) machine.#followNetwork();
   }
 
   #stop(): void {
     this.plugin?.die();
     this.plugin = null;
     this.#life.abort();
+    this.#missedEvents.length = 0;
   }
 
-  #tellOther(): void {
-    if (this.other.plugin !== null) this.other.host.stateAway = !this.other.hasEtcd;
+  #followNetwork(): void {
+    if (this.plugin === null) return;
+    this.host.stateAway = !this.hasEtcd;
+    if (this.hasEtcd) for (const deliver of this.#missedEvents.splice(0)) deliver();
   }
 
   async copyRecords(): Promise<void> {

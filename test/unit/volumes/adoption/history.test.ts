@@ -1,9 +1,11 @@
 /**
- * Random histories of two hosts with containers: loss, recovery, return, leave and join, in any order.
+ * Random histories of two hosts with containers that write to the volumes of both: loss, a cut network,
+ * recovery, return, leave and join, in any order.
  * HISTORY_SEED=N repeats one history, ADOPTION_RUNS=N sets the number of histories.
  */
 import { expect, it } from 'vitest';
 import { forgetNode } from '../../../../src/cluster/requests/nodes.js';
+import { withDeadline } from '../../../../src/context.js';
 import { AppError } from '../../../../src/errors.js';
 import { sleep } from '../../../../src/lib/sleep.js';
 import { storingNode } from '../../../../src/volumes/records/volume.js';
@@ -13,7 +15,8 @@ import { createRandom, pickByWeight } from '../../../support/random.js';
 
 const runs = Number(process.env['ADOPTION_RUNS'] ?? '4');
 const onlySeed = process.env['HISTORY_SEED'];
-const NAMES = ['aa', 'bb', 'cc', 'dd'];
+/** Few, so that the hosts often want the same volume. */
+const NAMES = ['aa', 'aa', 'aa', 'bb', 'cc'];
 const STEPS = 50;
 
 /** A volume whose create was acknowledged. */
@@ -23,6 +26,8 @@ interface Created {
   readonly home: Machine;
   /** The clusters in which a user has removed it. */
   readonly removedIn: Set<string>;
+  /** The device of each writer so far. Its file system has cached what it has read. */
+  readonly writers: string[];
 }
 
 interface World {
@@ -38,6 +43,8 @@ interface Action {
 }
 
 const recordOf = ({ plugin }: Machine, name: string) => plugin?.deps.records.volume(name) ?? null;
+const canStart = (one: Machine, name: string) => recordOf(one, name) !== null && !one.containers.has(name);
+const isOfOther = (one: Machine, name: string) => recordOf(one, name)?.replicas[0].node === one.other.node;
 const isSameCluster = ({ etcd, other }: Machine) => etcd.cluster === other.etcd.cluster;
 
 /** A refusal is an answer. Any other error fails the history. */
@@ -54,14 +61,16 @@ async function create(machine: Machine, name: string, { volumes }: World) {
   await unlessRefused(machine.run(({ service }) => service.create(ctx, name, {})));
   const id = recordOf(machine, name)?.id;
   if (id !== undefined && machine.stores(id) && volumes.every((one) => one.id !== id))
-    volumes.push({ id, name, home: machine, removedIn: new Set() });
+    volumes.push({ id, name, home: machine, removedIn: new Set(), writers: [] });
   await machine.run(({ deps }) => deps.describer.check(ctx));
 }
 
 async function start(machine: Machine, name: string) {
   const before = machine.containers.get(name);
   machine.containers.delete(name);
-  if (!(await unlessRefused(machine.run(({ service }) => service.mount(ctx, name, 'app'))))) return;
+  // The plugin would wait some seconds for the other host to release it.
+  const caller = machine.isWithOther() && machine.other.containers.has(name) ? withDeadline(ctx, 20) : ctx;
+  if (!(await unlessRefused(machine.run(({ service }) => service.mount(caller, name, 'app'))))) return;
   const { id } = recordOf(machine, name)!;
   if (before !== undefined && machine.stores(before))
     expect(id, 'the container has its own data').toBe(before);
@@ -82,21 +91,35 @@ async function powerOn(machine: Machine, etcd = machine.etcd) {
     else machine.containers.delete(name);
 }
 
+function setCutOff(machine: Machine, isCutOff: boolean): Promise<void> {
+  machine.setCutOff(isCutOff);
+  return Promise.resolve();
+}
+
 const canFollow = (one: Machine) =>
-  one.other.hasEtcd && isSameCluster(one) && one.other.etcd.incarnation > one.etcd.incarnation;
+  one.other.hasEtcd &&
+  one.reaches(one.other) &&
+  isSameCluster(one) &&
+  one.other.etcd.incarnation > one.etcd.incarnation;
 
 const actions: readonly Action[] = [
   { what: 'creates', weight: 5, when: (one, name) => one.hasEtcd && !recordOf(one, name), run: create },
   {
     what: 'starts',
     weight: 6,
-    when: (one, name) => one.hasEtcd && recordOf(one, name) !== null && !one.containers.has(name),
+    when: canStart,
+    run: start,
+  },
+  {
+    what: "starts on the other host's volume",
+    weight: 20,
+    when: (one, name) => canStart(one, name) && one.isWithOther() && isOfOther(one, name),
     run: start,
   },
   {
     what: 'stops',
-    weight: 2,
-    when: (one, name) => one.hasEtcd && one.containers.has(name),
+    weight: 4,
+    when: (one, name) => one.plugin !== null && one.containers.has(name),
     run(one, name) {
       one.containers.delete(name);
       return unlessRefused(one.run(({ service }) => service.unmount(ctx, name, 'app')));
@@ -104,7 +127,7 @@ const actions: readonly Action[] = [
   },
   {
     what: 'removes',
-    weight: 2,
+    weight: 1,
     when: (one, name) => one.hasEtcd && recordOf(one, name) !== null,
     run: remove,
   },
@@ -119,11 +142,18 @@ const actions: readonly Action[] = [
       return Promise.resolve();
     },
   },
-  { what: 'returns', weight: 2, when: (one) => one.plugin === null, run: (one) => powerOn(one) },
+  {
+    what: 'is cut off',
+    weight: 2,
+    when: (one) => one.plugin !== null && one.reaches(one.other),
+    run: (one) => setCutOff(one, true),
+  },
+  { what: 'is connected', weight: 6, when: (one) => one.isCutOff, run: (one) => setCutOff(one, false) },
+  { what: 'returns', weight: 4, when: (one) => one.plugin === null, run: (one) => powerOn(one) },
   {
     what: 'recovers',
-    weight: 8,
-    when: (one) => one.plugin !== null && !one.hasEtcd && one.other.plugin === null,
+    weight: 5,
+    when: (one) => one.plugin !== null && !one.hasEtcd && !one.reaches(one.other),
     run: (one) => one.recover(),
   },
   {
@@ -134,9 +164,8 @@ const actions: readonly Action[] = [
   },
   {
     what: 'gives up the other host, and restores',
-    weight: 4,
-    when: (one, name) =>
-      one.hasEtcd && !one.isWithOther() && recordOf(one, name)?.replicas[0].node === one.other.node,
+    weight: 2,
+    when: (one, name) => one.hasEtcd && !one.isWithOther() && isOfOther(one, name),
     async run(one, name, world) {
       await forgetNode(ctx, one.etcd.state, one.other.node, []);
       await sleep(1);
@@ -159,21 +188,29 @@ const actions: readonly Action[] = [
   {
     what: 'joins',
     weight: 8,
-    when: (one) => one.hasEtcd && one.other.hasEtcd && !isSameCluster(one),
+    when: (one) => one.hasEtcd && one.other.hasEtcd && one.reaches(one.other) && !isSameCluster(one),
     run: (one) => one.joinOther(),
   },
 ];
 
+/** Each host writes wherever it can. A device that writes again after another one destroys its writes. */
 function checkAlways({ machines, volumes }: World): void {
-  for (const { home, id, name, removedIn } of volumes) {
-    const writers = machines.filter((machine) => machine.canWrite(id));
-    expect(writers.length, `writers of ${name}`).toBeLessThanOrEqual(1);
+  for (const { home, id, name, removedIn, writers } of volumes) {
+    const now = machines
+      .filter((machine) => machine.canWrite(id))
+      .map(({ host, node }) => `${node}:${host.plane.world.devices.get(id)!.device}`);
+    expect(now.length, `writers of ${name}`).toBeLessThanOrEqual(1);
+    for (const writer of now.filter((one) => one !== writers.at(-1))) {
+      expect(writers, `former writers of ${name}`).not.toContain(writer);
+      writers.push(writer);
+    }
     if (removedIn.size === 0) expect(home.stores(id), `the data of ${name}`).toBe(true);
   }
 }
 
 /** All data has its record, or `status` says why not. That needs a removal, or a conflict of names. */
 async function checkAtEnd({ machines, volumes }: World): Promise<void> {
+  for (const one of machines) one.setCutOff(false);
   for (const one of machines) if (one.plugin === null) await powerOn(one);
   for (const one of machines) if (canFollow(one)) await one.restart(one.other.etcd);
   for (const one of machines) if (!one.hasEtcd) await one.recover();
@@ -196,6 +233,7 @@ async function runHistory(seed: number): Promise<void> {
   const world: World = { machines: await Machine.startTwo(), volumes: [] };
   const told: string[] = [];
   try {
+    await world.machines[1]!.joinOther();
     while (told.length < STEPS) {
       const [machine, name] = [random.pick(world.machines), random.pick(NAMES)];
       const action = pickByWeight(
