@@ -31,7 +31,7 @@ export interface Part {
   readonly service?: string;
   /**
    * The part mostly waits: `make campaign` runs it in parallel with the others. One other part nearly fills
-   * two processors: with three at once, tests failed because etcd started too late.
+   * two processors: with three at once, etcd starts too late.
    */
   readonly isLight?: boolean;
 }
@@ -408,6 +408,7 @@ export const parts: readonly Part[] = [
       'src/docker/swarm-control.ts',
       'docs/networks.md',
       'docs/failover.md',
+      'docs/examples/edge-',
       'src/services/replication/witness.ts',
       'src/dataplane/network-namespace.ts',
     ],
@@ -536,7 +537,7 @@ export const parts: readonly Part[] = [
     ],
     steps: [folder('upgrade')],
   },
-  // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
+  // User-Mode Linux is slow and has one processor: beside other tests, its etcd does not answer in time.
   {
     name: 'volumes',
     covers: [
@@ -558,6 +559,7 @@ export const parts: readonly Part[] = [
       'plugin/build/registrator.sh',
       'plugin/build/base/registrator.sh',
       'docs/proxies.md',
+      'docs/examples/',
     ],
     steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })],
   },

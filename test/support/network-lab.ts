@@ -29,8 +29,10 @@ export const asks = (name: string) =>
 
 /** Returns a block of a page with the addresses of the lab's LAN. */
 export function blockInLab(page: string, text: string): string {
-  return blockOf(page, text).replaceAll('10.0.0.', '10.99.0.');
+  return withLabAddresses(blockOf(page, text));
 }
+
+export const withLabAddresses = (text: string) => text.replaceAll('10.0.0.', '10.99.0.');
 
 /** Gives the host the image `traefik:v3.7`. */
 export async function installTraefik(host: LabHost): Promise<void> {

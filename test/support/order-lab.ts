@@ -8,8 +8,8 @@ import { Application, startApplicationHost } from './applications.js';
 import { tokenIn } from './cli.js';
 import { LONG_WAIT_MS, waitFor } from './exec.js';
 import { type LabHost, type LabOptions, type LabProcess, startLabHost } from './lab.js';
-import { blockInLab } from './network-lab.js';
-import { blockOf } from './pages.js';
+import { withLabAddresses } from './network-lab.js';
+import { blockOf, exampleOf } from './pages.js';
 import { enablePluginClock } from './plugin-clock.js';
 import { installPlugin } from './product.js';
 import { PoolLab, SMALL_POOL, type, typeOk } from './replicated-pool.js';
@@ -170,7 +170,7 @@ export class OrderLab {
     const [one, two, three] = [this.pool.host(1), this.pool.host(2), this.pool.host(3)];
     await importDebianImage(three, 'edge', 'nginx,keepalived,base-files,dash,coreutils');
     await three.shellOk('docker tag edge nginx:1.29');
-    const edge = blockInLab('failover#bring-clients-back-after-a-failover', 'proxy_pass')
+    const edge = withLabAddresses(exampleOf('edge-nginx.yaml'))
       .replace(/build:[^]*? keepalived\n/, 'image: edge\n')
       .replace('daemon off;', 'user user; daemon off;')
       .replace('    ports:', `    dns: ${NO_DNS}\n    ports:`);

@@ -48,3 +48,8 @@ export function withPublishedPorts(text: string): string {
     .replace(/^networks:[^]*/m, '');
   return block.replace('    networks: [proxy]\n', block.includes('ports:') ? '' : "    ports: ['80']\n");
 }
+
+/** The text of a file in docs/examples. */
+export function exampleOf(name: string): string {
+  return readFileSync(new URL(`../../docs/examples/${name}`, import.meta.url), 'utf8');
+}

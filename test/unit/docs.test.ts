@@ -45,6 +45,11 @@ describe('the documentation', () => {
     expect(missing).toEqual(['README.md']);
   });
 
+  it('has a manual of at most 35,000 words, as `wc -w docs/*.md` counts them', () => {
+    const words = globSync('docs/*.md').flatMap((page) => textOf(page).match(/\S+/g) ?? []);
+    expect(words.length).toBeLessThanOrEqual(35_000);
+  });
+
   it('has a README.md of at most 150 lines', () => {
     expect(textOf('README.md').split('\n').length).toBeLessThanOrEqual(150);
   });

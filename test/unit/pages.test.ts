@@ -16,7 +16,6 @@ const WITH_PAGE = ['blockOf', 'blockInLab', 'blockWith'];
 
 /** The beginnings of the calls that name only the text, each with its pages. */
 const WITHOUT_PAGE = {
-  'blockOf(page, ': ['proxies#caddy-for-all-hosts', 'proxies#haproxy-for-all-hosts'],
   'commandsWith(': ['ceph#the-replicated-pool'],
   'dnsBlock(': ['proxies#services-in-dns'],
   'typed(': ['volumes#bring-your-data'],

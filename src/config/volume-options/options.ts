@@ -4,7 +4,7 @@
  *
  * To add an option, add an entry to `volumeOptions`. That entry defines the validation of the value, the
  * field of the volume's record (cluster/state/records.ts), the comparison when the volume is created again,
- * `docker volume inspect`, `-o help` and the table in docs/volume-options.md. The functions get the options
+ * `docker volume inspect`, `-o help` and the table in docs/volumes.md. The functions get the options
  * of services as a parameter. Their values are further fields of the same objects.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -224,7 +224,7 @@ function textOf<T>(option: VolumeOption<T>, value: T): string {
   return option.show ? option.show(value) : String(value);
 }
 
-/** Name, default, meaning and allowed values of each option, for `-o help` and docs/volume-options.md. */
+/** Name, default, meaning and allowed values of each option, for `-o help` and docs/volumes.md. */
 export function optionTable(
   defaults: OptionDefaults,
   ofServices: ServiceOptions = {},

@@ -1,7 +1,7 @@
 /** The options of `docker volume create` that are not stored with the volume. */
 import { strategies } from '../../lib/placement.js';
 
-/** How `-o help`, messages and docs/volume-options.md describe an option. */
+/** How `-o help`, messages and docs/volumes.md describe an option. */
 export interface Description {
   readonly name: string;
   /** What other drivers call it: for suggestions in error messages. */

@@ -127,7 +127,7 @@ export function invalidArgument(text: string): AppError {
 
 /**
  * The input of a policy: the engine's inspection of an object, and the fields that most policies need, in the
- * same form for all engine versions. Policies of users depend on these names: docs/policies.md.
+ * same form for all engine versions. Policies of users depend on these names: docs/registrator.md.
  */
 export interface Subject {
   readonly kind: ObjectKind;

@@ -7,9 +7,9 @@ import { importDebianImage, importSoakImage, postgresPrograms as bin } from '../
 import { Application } from '../../support/applications.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
-import { blockInLab, createNetworkLab, installTraefik } from '../../support/network-lab.js';
+import { createNetworkLab, installTraefik, withLabAddresses } from '../../support/network-lab.js';
 import { DATABASE } from '../../support/order-lab.js';
-import { blockOf } from '../../support/pages.js';
+import { blockOf, exampleOf } from '../../support/pages.js';
 import { commandsWith, type, typeOk } from '../../support/replicated-pool.js';
 import { createSequence } from '../../support/sequence.js';
 
@@ -102,7 +102,7 @@ beforeAll(async () => {
   ]);
   for (const host of lab.hosts)
     await importDebianImage(host, 'keepalived', 'keepalived,curl,base-files,dash,coreutils');
-  const edge = blockInLab('failover#an-address-that-survives', 'vrrp_script').replace(
+  const edge = withLabAddresses(exampleOf('edge-traefik.yaml')).replace(
     /build:[^]*? curl\n/,
     'image: keepalived\n',
   );

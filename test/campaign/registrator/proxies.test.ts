@@ -10,7 +10,7 @@ import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { consulProgram, whyNoConsul } from '../../support/consul.js';
 import { waitFor } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
-import { blockOf } from '../../support/pages.js';
+import { blockOf, exampleOf } from '../../support/pages.js';
 import { webServer } from '../../support/web.js';
 
 const CADDY = '/usr/bin/caddy';
@@ -29,10 +29,10 @@ for (const reason of [whyNoProxies, whyNoConsul, whyNoConda])
 
 const fileOf = (path: string) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
 
-/** A host, and the page of the proxy that runs on it. */
+/** A host, and the configuration in docs/examples of the proxy that runs on it. */
 interface Site {
   readonly host: LabHost;
-  readonly page: string;
+  readonly example: string;
 }
 
 let caddy: Site;
@@ -81,13 +81,13 @@ async function startCoreDns(): Promise<LabProcess[]> {
   await waitFor('etcd answers', () => haproxy.host.shellOk(`curl -sf ${url}/health`), { ignoreErrors: true });
   for (const { host } of sites) {
     await host.shellOk(dnsBlock('--etcd-endpoints'));
-    await writeFile(host, '/run/Corefile', dnsBlock('rewrite'));
+    await writeFile(host, '/run/Corefile', exampleOf('Corefile').replaceAll('10.0.0.1', caddy.host.address));
   }
   return sites.map(({ host }) => start(host, program, '-conf', '/run/Corefile'));
 }
 
 async function startProxies(domain: string): Promise<void> {
-  const configOf = ({ page }: Site) => blockOf(page, 'service.consul').replaceAll('service.consul', domain);
+  const configOf = ({ example }: Site) => exampleOf(example).replaceAll('service.consul', domain);
   await writeFile(caddy.host, '/run/Caddyfile', configOf(caddy));
   start(caddy.host, 'env', '-i', 'HOME=/var/lib/caddy', CADDY, 'run', '--config', '/run/Caddyfile');
   // The page adds its sections to Debian's file, which needs these folders.
@@ -97,8 +97,8 @@ async function startProxies(domain: string): Promise<void> {
 }
 
 /** Runs the page's `docker run`, with a web server that answers with its name instead of nginx. */
-async function startReplica({ host, page }: Site, name: string, ...options: string[]): Promise<void> {
-  const [docker, ...args] = blockOf(page, 'docker run').trim().split(' ');
+async function startReplica({ host }: Site, name: string, ...options: string[]): Promise<void> {
+  const [docker, ...args] = blockOf('proxies#caddy-or-haproxy-for-all-hosts', 'docker run').trim().split(' ');
   expect(docker).toBe('docker');
   expect(args.pop()).toBe('nginx');
   await host.ok(...args, '--name', name, ...options, ...webServer(name));
@@ -107,8 +107,8 @@ async function startReplica({ host, page }: Site, name: string, ...options: stri
 /**
  * Runs the page's `curl` for many requests. Returns the different answers; for a failed request, its status.
  */
-async function answersOf({ host, page }: Site): Promise<string[]> {
-  const curl = `${blockOf(page, 'curl ').trim()}'?[1-${String(REQUESTS)}]'`;
+async function answersOf({ host }: Site): Promise<string[]> {
+  const curl = `${blockOf('proxies#caddy-or-haproxy-for-all-hosts', 'curl ').trim()}'?[1-${String(REQUESTS)}]'`;
   const { stdout } = await host.shell(`${curl} --silent --fail --fail-early --write-out ' %{http_code}\\n'`);
   const lines = stdout.trim().split('\n');
   return [...new Set(lines.map((line) => line.replace(/ 200$/, '').trim()))].toSorted();
@@ -116,7 +116,7 @@ async function answersOf({ host, page }: Site): Promise<string[]> {
 
 async function waitAt(site: Site, expected: readonly string[]): Promise<void> {
   await waitFor(
-    `${site.page} answers with ${expected.join(', ')}`,
+    `${site.host.name} answers with ${expected.join(', ')}`,
     async () => {
       expect(await answersOf(site)).toEqual(expected);
       return true;
@@ -139,9 +139,9 @@ describe.skipIf(whyNoProxies !== null).each([
     let dnsServers: LabProcess[];
 
     beforeAll(async () => {
-      caddy = { host: await startLabHost({ name: 'caddy' }), page: 'proxies#caddy-for-all-hosts' };
+      caddy = { host: await startLabHost({ name: 'caddy' }), example: 'Caddyfile' };
       sites.push(caddy);
-      haproxy = { host: await startLabHost({ name: 'haproxy' }), page: 'proxies#haproxy-for-all-hosts' };
+      haproxy = { host: await startLabHost({ name: 'haproxy' }), example: 'haproxy.cfg' };
       sites.push(haproxy);
       for (const { host } of sites) await host.ok('load', '--input', fileOf('build/registrator.tar.gz'));
       dnsServers = await startDns();
