@@ -19,8 +19,8 @@ const LONGEST = [
   // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is
   // made.
   'quick/install.test.ts',
-  'quick/ceph.test.ts',
   'quick/cluster.test.ts',
+  'quick/protection.test.ts',
   'quick/access.test.ts',
   'quick/volumes.test.ts',
   'quick/snapshots.test.ts',

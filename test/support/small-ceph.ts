@@ -1,5 +1,5 @@
 /**
- * The smallest real Ceph, for `make test`: one monitor and one OSD in memory, without a manager and without
+ * The smallest real Ceph: one monitor and one OSD in memory, without a manager and without
  * the tool `ceph`. The plugin's own client administers it. ceph.ts has the complete one.
  */
 import { randomUUID } from 'node:crypto';

@@ -1,6 +1,5 @@
 /**
- * A takeover on a real Ceph, with the real initiators, and the key that hosts get. They run without Docker:
- * test/campaign/ceph/ has the cases with hosts.
+ * A takeover on a real Ceph, with the real initiators, and the key that hosts get. They run without Docker.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
@@ -8,25 +7,25 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
-import { type DeviceSpec } from '../../src/dataplane/access/access.js';
-import { createRbdAccess } from '../../src/dataplane/access/rbd-access.js';
-import type { Link } from '../../src/cluster/link/link.js';
-import { keys } from '../../src/cluster/state/keys.js';
-import { type CephPool, imageSpec, poolArguments } from '../../src/dataplane/pools/ceph/client/ceph.js';
-import { createHostPaths } from '../../src/dataplane/host-paths.js';
-import type { Mounter } from '../../src/dataplane/mounts/mounter.js';
-import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
-import { imageOf } from '../../src/dataplane/pools/ceph/names.js';
-import type { Engine } from '../../src/docker/engine.js';
-import { cephPoolOf } from '../../src/volumes/records/ceph-pool-records.js';
-import { CephPools } from '../../src/volumes/pools/ceph-pools.js';
-import { VolumeCluster } from '../fakes/volume-cluster.js';
-import { ctx } from '../fakes/volume-host.js';
-import { filesOf } from '../formats/samples.js';
-import { startLocalRole } from '../support/ceph-client.js';
-import { execOk } from '../support/exec.js';
-import { type SmallCeph, startSmallCeph } from '../support/small-ceph.js';
-import { stub } from '../support/stub.js';
+import { type DeviceSpec } from '../../../src/dataplane/access/access.js';
+import { createRbdAccess } from '../../../src/dataplane/access/rbd-access.js';
+import type { Link } from '../../../src/cluster/link/link.js';
+import { keys } from '../../../src/cluster/state/keys.js';
+import { type CephPool, imageSpec, poolArguments } from '../../../src/dataplane/pools/ceph/client/ceph.js';
+import { createHostPaths } from '../../../src/dataplane/host-paths.js';
+import type { Mounter } from '../../../src/dataplane/mounts/mounter.js';
+import { createRoleContainers } from '../../../src/dataplane/roles/role-container.js';
+import { imageOf } from '../../../src/dataplane/pools/ceph/names.js';
+import type { Engine } from '../../../src/docker/engine.js';
+import { cephPoolOf } from '../../../src/volumes/records/ceph-pool-records.js';
+import { CephPools } from '../../../src/volumes/pools/ceph-pools.js';
+import { VolumeCluster } from '../../fakes/volume-cluster.js';
+import { ctx } from '../../fakes/volume-host.js';
+import { filesOf } from '../../formats/samples.js';
+import { startLocalRole } from '../../support/ceph-client.js';
+import { execOk } from '../../support/exec.js';
+import { type SmallCeph, startSmallCeph } from '../../support/small-ceph.js';
+import { stub } from '../../support/stub.js';
 
 const VOLUME = 'v123456789';
 const NINE_YEARS_MS = 9 * 365 * 86_400_000;
