@@ -45,7 +45,7 @@ const OPTION_SYNONYMS: Readonly<Record<string, readonly string[]>> = {
  */
 export function parseCommandLine(table: CommandTable, args: readonly string[]): Parsed {
   let parsed: Parsed = { kind: 'help', text: '' };
-  const program = new Subcommand(table, [], (result) => {
+  const program = new Subcommand(table, args, [], (result) => {
     parsed = result;
   });
   try {
@@ -74,7 +74,7 @@ export function toCommanderOption(field: string, option: Option<unknown>): comma
   return Object.assign(translated, { negate: false });
 }
 
-/** The program, a group of commands such as `volume`, or a command, with everything below it. */
+/** The program, a group of commands such as `volume`, or a command, with the typed ones below it. */
 class Subcommand extends commander.Command {
   readonly #table: CommandTable;
   readonly #words: readonly string[];
@@ -82,7 +82,12 @@ class Subcommand extends commander.Command {
   /** True if the user has typed the `projectAlias` of the command. */
   readonly #startsWithProject: boolean;
 
-  constructor(table: CommandTable, words: readonly string[], finish: (parsed: Parsed) => void) {
+  constructor(
+    table: CommandTable,
+    typed: readonly string[],
+    words: readonly string[],
+    finish: (parsed: Parsed) => void,
+  ) {
     super(words.at(-1));
     const declared = table.find(words);
     this.#table = table;
@@ -106,8 +111,9 @@ class Subcommand extends commander.Command {
           : { kind: 'call', command: declared, call: this.#readCall(declared) },
       );
     });
-    for (const word of table.acceptedWordsAfter(words))
-      this.addCommand(new Subcommand(table, [...words, word], finish));
+    // With all their spellings there are hundreds of commands, which would slow down each start.
+    for (const word of table.acceptedWordsAfter(words).filter((one) => typed.includes(one)))
+      this.addCommand(new Subcommand(table, typed, [...words, word], finish));
   }
 
   override parseOptions(args: string[]): commander.ParseOptionsResult {
