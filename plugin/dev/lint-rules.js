@@ -1,5 +1,5 @@
 /** The project's own lint rules. .oxlintrc.json says where each applies. */
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { noMessageMatching } from './lint-messages.js';
 
@@ -162,16 +162,17 @@ const imports = {
 const RELATIVE_IMPORT = /(?:\bfrom |\bimport\(?\s*)'(\.[^']*)'/g;
 const resolveImport = (file, name) => path.resolve(path.dirname(file), name).replace(/\.js$/, '.ts');
 /**
- * By file. An editor keeps this process running, so an entry counts only while the file has the same time.
+ * By file. An editor keeps this process running, so an entry expires. To ask for the time of the file instead
+ * would take a million system calls in each run.
  */
 const knownImports = new Map();
+const KNOWN_MS = 5000;
 
 function importsOf(file) {
-  const changedAt = statSync(file, { throwIfNoEntry: false })?.mtimeMs;
-  if (changedAt === undefined) return [];
-  if (knownImports.get(file)?.changedAt !== changedAt) {
-    const found = readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT);
-    knownImports.set(file, { changedAt, files: Array.from(found, ([, name]) => resolveImport(file, name)) });
+  if ((knownImports.get(file)?.expiresAt ?? 0) < Date.now()) {
+    const found = existsSync(file) ? readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT) : [];
+    const files = Array.from(found, ([, name]) => resolveImport(file, name));
+    knownImports.set(file, { expiresAt: Date.now() + KNOWN_MS, files });
   }
   return knownImports.get(file).files;
 }
