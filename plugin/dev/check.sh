@@ -1,5 +1,6 @@
 #!/bin/sh
 # Lints all code, checks its format, and checks the types of the source, but not of the tests. A failed check does not stop the others.
+# usage: check.sh [--no-format]     the check of the format takes longer than all others together
 . "$(dirname "$0")/../lib.sh"
 
 cd "$top"
@@ -30,7 +31,8 @@ check lint oxlint &
 lint=$!
 check types tsc -p plugin/dev/tsconfig.json --incremental --tsBuildInfoFile "$cache/types.json"
 check page-types tsc -p src/cli/dashboard/page
-check format prettier --check --log-level warn --cache --cache-strategy content --cache-location "$cache/format.json" .
+[ "${1:-}" = --no-format ] ||
+    check format prettier --check --log-level warn --cache --cache-strategy content --cache-location "$cache/format.json" .
 check scripts check_scripts
 check perl check_perl
 wait "$lint"

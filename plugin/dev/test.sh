@@ -31,9 +31,9 @@ run_tests() {
         --reporter=default --reporter=json --outputFile.json="$report" "$@"
 }
 
-# build_all [COMMAND...]: builds what the end-to-end tests need. COMMAND, such as nice, runs the scripts.
+# Builds what any end-to-end test needs. Those of `make test` need only the packed plugin, which `make up` has built already.
 build_all() {
-    "$@" plugin/build/cli.sh && "$@" plugin/release/archive.sh --folder
+    plugin/build/cli.sh && plugin/release/archive.sh --folder
 }
 
 part set-up "$top/plugin/dev/setup.sh" test || exit 1
@@ -45,9 +45,9 @@ if [ -n "${ONLY:-}" ]; then
     part tests run_tests tests --project '!bench' --project '!soak' "$ONLY" || true
 else
     # The tests often wait, and the checks and the build use that time.
-    part check nice -n 19 plugin/dev/check.sh >"$reports/check.log" 2>&1 &
+    part check nice -n 19 plugin/dev/check.sh --no-format >"$reports/check.log" 2>&1 &
     checking=$!
-    part build build_all nice -n 10 >"$reports/build.log" 2>&1 &
+    part build plugin/release/pack.sh >"$reports/build.log" 2>&1 &
     building=$!
     # One pool of workers runs all tests, in the order of test/longest-first.ts. Those that need the build wait for it.
     export TEST_BUILD_CODE="$reports/build.code"

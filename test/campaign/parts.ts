@@ -78,7 +78,7 @@ const engine = (version: string, args: string, env: Step['env'] = {}): Step => (
   name: `Docker ${version} ${args}`,
   projects: ['campaign', 'quick'],
   files: engineTests,
-  env: { ...env, LAB_ENGINE_ARGS: args },
+  env: { ...env, EXHAUSTIVE: '1', LAB_ENGINE_ARGS: args },
   engine: version,
 });
 
@@ -117,10 +117,15 @@ const longRuns = {
   STATE_KILLS: '50',
 };
 
-/** The test files of which `make test` runs only a sample. */
-const withSamples = globSync('test/{unit,contract,integration}/**/*.test.ts').filter((file) =>
-  /support\/exhaustive\.js';$/m.test(readFileSync(file, 'utf8')),
-);
+/** Runs all cases of the test files of which `make test` runs only a sample (support/exhaustive.ts). */
+const allCases = (...projects: string[]): Step => ({
+  name: 'all cases',
+  projects,
+  files: globSync(projects.map((project) => `test/${project}/**/*.test.ts`)).filter((file) =>
+    /support\/exhaustive\.js';$/m.test(readFileSync(file, 'utf8')),
+  ),
+  env: { EXHAUSTIVE: '1' },
+});
 
 /** Other input in each run. The names of the tests contain the seed. */
 const longFuzzing = {
@@ -563,7 +568,6 @@ export const parts: readonly Part[] = [
     ],
     steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })],
   },
-  // The tests without a host, with all cases of their tables (support/exhaustive.ts).
   {
     name: 'exhaustive',
     covers: [
@@ -574,14 +578,12 @@ export const parts: readonly Part[] = [
       'src/registrator/policies/',
       'test/fuzz/',
     ],
-    steps: [
-      {
-        name: 'exhaustive',
-        projects: ['unit', 'contract', 'integration'],
-        files: withSamples,
-        env: { EXHAUSTIVE: '1' },
-      },
-    ],
+    steps: [allCases('unit', 'contract', 'integration')],
+  },
+  {
+    name: 'further',
+    covers: ['src/dataplane/', 'src/volumes/', 'src/services/', 'plugin/build/', 'plugin/roles/'],
+    steps: [allCases('quick')],
   },
   // Needs both processors, so it comes last.
   {

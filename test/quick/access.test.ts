@@ -24,6 +24,7 @@ import { initiatorIqn, targetIqn } from '../../src/volumes/records/volume.js';
 import { type AccessWorld, describeAccess } from '../contract/access-contract.js';
 import { describeTargets, type TargetsWorld } from '../contract/targets-contract.js';
 import { waitFor } from '../support/exec.js';
+import { furtherTest } from '../support/exhaustive.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
 import { provideProgram } from '../support/sanitizers.js';
@@ -147,28 +148,31 @@ async function startWorlds(): Promise<Record<'direct' | 'iscsi', AccessWorld>> {
 for (const kind of ['iscsi', 'direct'] as const)
   describeAccess(kind, ctx, () => Promise.resolve(worlds[kind]));
 
-it('a target that is restricted to one address keeps its session and rejects logins from other addresses', async () => {
-  const id = 'vconfined0';
-  const access = worlds.iscsi.start();
-  const wanted = await worlds.iscsi.serve(id, 1);
-  const device = await access.attach(ctx, wanted);
-  const read = `dd if=${device} bs=1M count=1 iflag=direct status=none | wc -c`;
-  // The initiator is connected from 127.0.0.1. Its session continues, even after tgtd restarts.
-  await allowOnlyFrom(id, '192.0.2.7');
-  expect(await host.shellOk(read)).toBe('1048576');
-  const target = `openebs-target-${id}`;
-  await host.ok('restart', '-t', '0', target);
-  expect(await host.shellOk(read)).toBe('1048576');
-  await access.detach(ctx, id);
-  // The target still accepts 127.0.0.1, because the file `peers` contains the address of that session.
-  // Without the file, it rejects this address.
-  await host.shellOk(`rm /var/lib/openebs/containers/${target}/peers`);
-  await host.ok('restart', '-t', '0', target);
-  await expect(access.attach({ ...ctx, signal: AbortSignal.timeout(5000) }, wanted)).rejects.toThrow();
-  await access.detach(ctx, id, { force: true });
-});
+furtherTest(
+  'a target that is restricted to one address keeps its session and rejects logins from other addresses',
+  async () => {
+    const id = 'vconfined0';
+    const access = worlds.iscsi.start();
+    const wanted = await worlds.iscsi.serve(id, 1);
+    const device = await access.attach(ctx, wanted);
+    const read = `dd if=${device} bs=1M count=1 iflag=direct status=none | wc -c`;
+    // The initiator is connected from 127.0.0.1. Its session continues, even after tgtd restarts.
+    await allowOnlyFrom(id, '192.0.2.7');
+    expect(await host.shellOk(read)).toBe('1048576');
+    const target = `openebs-target-${id}`;
+    await host.ok('restart', '-t', '0', target);
+    expect(await host.shellOk(read)).toBe('1048576');
+    await access.detach(ctx, id);
+    // The target still accepts 127.0.0.1, because the file `peers` contains the address of that session.
+    // Without the file, it rejects this address.
+    await host.shellOk(`rm /var/lib/openebs/containers/${target}/peers`);
+    await host.ok('restart', '-t', '0', target);
+    await expect(access.attach({ ...ctx, signal: AbortSignal.timeout(5000) }, wanted)).rejects.toThrow();
+    await access.detach(ctx, id, { force: true });
+  },
+);
 
-it('an initiator rejects a false target that listens in place of a stopped one', async () => {
+furtherTest('an initiator rejects a false target that listens in place of a stopped one', async () => {
   const id = 'vmutual010';
   const access = worlds.iscsi.start();
   const wanted = await worlds.iscsi.serve(id, 1);
@@ -285,7 +289,7 @@ it('direct access never loses a device or its data, whatever happens to the file
   await access.detach(ctx, id);
 });
 
-it('a volume keeps its data when its access mode changes', async () => {
+furtherTest('a volume keeps its data when its access mode changes', async () => {
   const id = 'vmixed0010';
   const sum = async (device: string) => host.shellOk(`head -c 8M ${device} | sha256sum`);
   let written = '';

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checksOf, cliFolder as folder, openebs as openebsOn, untilStatus, withCli } from '../support/cli.js';
 import { startDashboard } from '../support/dashboard.js';
 import { type Result, waitFor } from '../support/exec.js';
+import { furtherTest } from '../support/exhaustive.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
 import { createVolume, runOn, startIdle, startProductHost, statusOf } from '../support/product.js';
@@ -198,7 +199,7 @@ test("the group of Docker's socket can look, and only root can change something"
   expect(records.stdout).toContain('needs_root');
 });
 
-test('the static executable works on a host without Node', async () => {
+furtherTest('the static executable works on a host without Node', async () => {
   await host.shellOk(`cp ${repository}/build/docker-openebs-static ${folder}/docker-openebs`);
   await host.shellOk(
     `mkdir /var/lib/path; for name in docker sh; do ln -s "$(command -v $name)" /var/lib/path/; done`,

@@ -11,6 +11,7 @@ import { installCephClient } from '../support/ceph-client.js';
 import { onClusterOk } from '../support/cluster-api.js';
 import { ComposeProject } from '../support/compose-project.js';
 import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
+import { furtherTest, isExhaustive } from '../support/exhaustive.js';
 import { closeAll, GRACE, waitForVoters } from '../support/forming.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
@@ -230,7 +231,7 @@ test('each host has a file for Traefik with the containers of all hosts, and the
   await waitForServers();
 });
 
-test('one Compose file works on every host, and Compose keeps the volume', async () => {
+furtherTest('one Compose file works on every host, and Compose keeps the volume', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'compose-'));
   onTestFinished(() => {
     rmSync(folder, { recursive: true, force: true });
@@ -323,11 +324,17 @@ test('a host that does not share its engine makes no network for all hosts', asy
 // These come last, because host two does not return.
 const losingHost = createSequence();
 
-losingHost('three hosts get a replicated pool', async () => {
-  await Promise.all(hosts.map(installCephClient));
-  await typeOk(c, commandsWith('pool create').replace('=safe db', '=safe -o size=32M ledger'));
-  expect(await runOk(a, 'pool ls')).toMatch(/^safe +\(all\) +replicated /m);
-});
+// The build and the start of Ceph take minutes.
+const hasCeph = isExhaustive;
+const volumesOfShop = hasCeph ? ['orders', 'ledger'] : ['orders'];
+const orders = volumesOfShop.map((name) => `/${name}/order`).join(' ');
+
+if (hasCeph)
+  losingHost('three hosts get a replicated pool', async () => {
+    await Promise.all(hosts.map(installCephClient));
+    await typeOk(c, commandsWith('pool create').replace('=safe db', '=safe -o size=32M ledger'));
+    expect(await runOk(a, 'pool ls')).toMatch(/^safe +\(all\) +replicated /m);
+  });
 
 losingHost('a project with the label for failover gets a standby', async () => {
   await enableTraefik();
@@ -339,17 +346,17 @@ losingHost('a project with the label for failover gets a standby', async () => {
     restart: 'always',
     stop_signal: 'SIGKILL',
     ports: ['8080:80'],
-    volumes: ['orders:/data', 'ledger:/ledger', './prices:/prices:ro'],
+    volumes: [...volumesOfShop.map((name) => `${name}:/${name}`), './prices:/prices:ro'],
     labels: ['openebs.failover=true', 'traefik.enable=true', 'traefik.http.routers.shop.rule=Host(`shop`)'],
   };
   project.write('prices', 'tea');
   project.write('docker-compose.yml', {
     version: '3',
     services: { till },
-    volumes: { orders: { external: true }, ledger: { external: true } },
+    volumes: Object.fromEntries(volumesOfShop.map((name) => [name, { external: true }])),
   });
   expect(await b.compose(project.directory, 'up', '-d')).toMatchObject({ code: 0 });
-  await inside(b, 'till', 'for file in /data/order /ledger/order; do echo paid >$file; sync $file; done');
+  await inside(b, 'till', `for file in ${orders}; do echo paid >$file; sync $file; done`);
   await waitFor('project ls shows the standby', async () =>
     /^shop .* two +one$/m.test(await runOk(c, 'project ls')),
   );
@@ -382,10 +389,12 @@ losingHost(
 );
 
 losingHost('the project of the host without power runs on its standby, and Traefik follows', async () => {
-  const read = () => inside(a, 'till', 'cat /data/order /ledger/order /prices');
-  expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\npaid\ntea');
+  const read = () => inside(a, 'till', `cat ${orders} /prices`);
+  expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe(
+    `${'paid\n'.repeat(volumesOfShop.length)}tea`,
+  );
   // A failover does not wait for Ceph's next manager, which counts the copies.
-  await untilProblem(a, /pool safe: has 2 of 3 copies: host two does not answer/);
+  if (hasCeph) await untilProblem(a, /pool safe: has 2 of 3 copies: host two does not answer/);
   await waitFor('the file for Traefik names the standby', () =>
     readFileSync(join(c.run, 'openebs/traefik/openebs.yml'), 'utf8').includes(`http://${a.address}:8080`),
   );

@@ -9,6 +9,7 @@ import {
   type LocalRepository,
 } from '../support/backups.js';
 import { openebsOk, withCli } from '../support/cli.js';
+import { furtherTest } from '../support/exhaustive.js';
 import type { LabHost } from '../support/lab.js';
 import {
   cleanUp,
@@ -46,7 +47,7 @@ test('a volume in use is backed up with its dump, plain restic reads it, and it 
   await expectNoBackupRemains(host);
 });
 
-test('a container that a backup has stopped runs again after a prune of everything', async () => {
+furtherTest('a container that a backup has stopped runs again after a prune of everything', async () => {
   await createVolume(host, 'shop', { size: '64M' });
   await startPrunable(host, 'shop', '--label', 'docker-volume-backup.stop-during-backup=true');
   const { notes } = await whileSuspended(host, backUp(host, 'shop'), PRUNE_ALL);

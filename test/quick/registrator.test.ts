@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { EventsMessage } from '../../src/admin/messages/events.js';
 import type { HealthMessage } from '../../src/admin/messages/health.js';
 import { waitFor } from '../support/exec.js';
+import { furtherTest } from '../support/exhaustive.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
 import { askAdmin, createVolume, recordsOf, startProductHost } from '../support/product.js';
@@ -84,7 +85,7 @@ test('a container that runs for a moment leaves its events in the journal, and n
   expect({ healthy, problems }).toEqual({ healthy: true, problems: {} });
 });
 
-test('the stand-alone image registers services in an existing etcd', async () => {
+furtherTest('the stand-alone image registers services in an existing etcd', async () => {
   const url = 'http://127.0.0.1:2379';
   const urls = ['--listen-client-urls', url, '--advertise-client-urls', url];
   host.spawn('/usr/bin/etcd', ['--data-dir', '/var/lib/etcd-of-the-test', ...urls]);

@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { openebs, openebsOk, withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
 import { waitFor } from '../support/exec.js';
+import { furtherTest } from '../support/exhaustive.js';
 import type { LabHost } from '../support/lab.js';
 import {
   askAdmin,
@@ -68,7 +69,7 @@ test('in a pool that shares blocks, a snapshot of a volume in use is instant, an
   expect(await statusOf(host, 'db')).not.toHaveProperty('snapshots');
 });
 
-test('in another pool it is a sparse copy, whose cost the command says first', async () => {
+furtherTest('in another pool it is a sparse copy, whose cost the command says first', async () => {
   await createVolume(host, 'files', { fs: 'xfs' });
   await runOn(host, 'files', 'echo unused > /data/note');
   await waitFor('the volume is released', async () => (await statusOf(host, 'files')).attachedTo === '');
@@ -105,36 +106,42 @@ test('a rollback restarts the container, and a clone shows what it has replaced'
   expect(await statusOf(host, 'newer')).toMatchObject({ from: kept, snapshotSchedule: 'daily:7' });
 });
 
-test('a pool that the plugin creates keeps the space for shared data, and refuses a snapshot without it', async () => {
-  await openebsOk(host, 'pool create small --size 512M');
-  await createVolume(host, 'db', { pool: 'small' });
-  await startIdle(host, 'app', 'db');
-  const write = 'dd if=/dev/zero of=/data/table bs=1M count=40 conv=notrunc,fsync';
-  await inside(host, 'app', write);
-  await snapshotOk(host, 'create db first');
-  expect(await openebsOk(host, 'pool ls')).toMatch(/^small .* image .* 4\d[\d.]* MiB +1 +instant$/m);
-  await expect(inside(host, 'app', 'dd if=/dev/zero of=/data/big bs=1M')).rejects.toThrow('No space left');
-  await inside(host, 'app', `${write}; sync /data/big`);
-  await expect(snapshotOk(host, 'create db second')).rejects.toThrow('pool small needs');
-});
+furtherTest(
+  'a pool that the plugin creates keeps the space for shared data, and refuses a snapshot without it',
+  async () => {
+    await openebsOk(host, 'pool create small --size 512M');
+    await createVolume(host, 'db', { pool: 'small' });
+    await startIdle(host, 'app', 'db');
+    const write = 'dd if=/dev/zero of=/data/table bs=1M count=40 conv=notrunc,fsync';
+    await inside(host, 'app', write);
+    await snapshotOk(host, 'create db first');
+    expect(await openebsOk(host, 'pool ls')).toMatch(/^small .* image .* 4\d[\d.]* MiB +1 +instant$/m);
+    await expect(inside(host, 'app', 'dd if=/dev/zero of=/data/big bs=1M')).rejects.toThrow('No space left');
+    await inside(host, 'app', `${write}; sync /data/big`);
+    await expect(snapshotOk(host, 'create db second')).rejects.toThrow('pool small needs');
+  },
+);
 
-test('an update of a protected project gets a snapshot, which restores its data, its image and its files', async () => {
-  const shop = new ComposeProject(host, 'srv');
-  const app = { image: 'shop', environment: ['WORD=${WORD}'], volumes: ['data:/data'] };
-  const data = { driver: 'openebs:latest', driver_opts: { size: '64M', pool: 'instant' } };
-  shop.write('docker-compose.yml', { services: { app }, volumes: { data } });
-  const deploy = async (image: string, word: string) => {
-    shop.write('.env', `WORD=${word}`);
-    await host.ok('tag', image, 'shop');
-    expect(await host.compose(shop.directory, 'up', '-d')).toMatchObject({ code: 0 });
-    await inside(host, await shop.containers(), `echo ${word} > /data/note`);
-  };
-  await deploy('lab', 'old');
-  await openebsOk(host, 'project protect shop --yes -o backup=none');
-  await deploy('lab-content', 'new');
-  expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
-  await openebsOk(host, 'project rollback shop --yes');
-  expect(await inside(host, await shop.containers(), 'echo $WORD; cat /data/note')).toBe('old\nold');
-  expect(shop.read('.env')).toBe('WORD=old');
-  expect(await host.ok('images', '-q', 'shop')).toBe(await host.ok('images', '-q', 'lab'));
-});
+furtherTest(
+  'an update of a protected project gets a snapshot, which restores its data, its image and its files',
+  async () => {
+    const shop = new ComposeProject(host, 'srv');
+    const app = { image: 'shop', environment: ['WORD=${WORD}'], volumes: ['data:/data'] };
+    const data = { driver: 'openebs:latest', driver_opts: { size: '64M', pool: 'instant' } };
+    shop.write('docker-compose.yml', { services: { app }, volumes: { data } });
+    const deploy = async (image: string, word: string) => {
+      shop.write('.env', `WORD=${word}`);
+      await host.ok('tag', image, 'shop');
+      expect(await host.compose(shop.directory, 'up', '-d')).toMatchObject({ code: 0 });
+      await inside(host, await shop.containers(), `echo ${word} > /data/note`);
+    };
+    await deploy('lab', 'old');
+    await openebsOk(host, 'project protect shop --yes -o backup=none');
+    await deploy('lab-content', 'new');
+    expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
+    await openebsOk(host, 'project rollback shop --yes');
+    expect(await inside(host, await shop.containers(), 'echo $WORD; cat /data/note')).toBe('old\nold');
+    expect(shop.read('.env')).toBe('WORD=old');
+    expect(await host.ok('images', '-q', 'shop')).toBe(await host.ok('images', '-q', 'lab'));
+  },
+);

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { failures, runSuite } from '../support/conformance.js';
 import { LONG_WAIT_MS, failure, waitFor } from '../support/exec.js';
+import { furtherTest } from '../support/exhaustive.js';
 import { type LabHost, liveRestore } from '../support/lab.js';
 import {
   createVolume,
@@ -190,7 +191,7 @@ test('a container can write to its volume while the engine stops, and restarts w
   await expectTraces(host, before);
 });
 
-test("the driver conforms to Docker's volume protocol", async () => {
+furtherTest("the driver conforms to Docker's volume protocol", async () => {
   const cases = ['--skip-mount', '--only', '^(lookup|idempotence|latency)'];
   const few = ['--create-opt', 'size=200M', '--volumes', '3', '--calls', '50'];
   const judged = await runSuite(await driverSocket(host), ...cases, ...few);
