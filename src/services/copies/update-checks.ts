@@ -2,12 +2,14 @@
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { inspectMembers } from '../../docker/compose-objects.js';
+import { PROJECT_LABEL } from '../../docker/container-labels.js';
 import { serviceOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
 import { HASH_LABEL, imageOf } from '../../docker/saved-container.js';
 import type { Container } from '../../docker/shapes.js';
 import { checkStartup } from '../../docker/startup.js';
 import { asList, asObject, asText } from '../../lib/json.js';
+import { savedImageOf } from '../projects/front.js';
 
 /** A container of a project. It has no secrets. */
 export interface ServiceContainer {
@@ -25,6 +27,8 @@ export interface Versions {
   readonly containers: readonly ServiceContainer[];
   /** By reference: the ID that it means now; null if this host lacks the image. */
   readonly images: Readonly<Record<string, string | null>>;
+  /** The services whose image has come from a registry, and not from a build of the project. */
+  readonly pulled: readonly string[];
 }
 
 export async function readVersions(
@@ -46,7 +50,17 @@ export async function readVersions(
       state: Running ? 'running' : ExitCode === 0 && hasStarted(one) ? 'ended' : 'stopped',
     };
   });
-  return { containers, images: Object.fromEntries(await Promise.all(references.map(idOf))) };
+  const ifPulled = async ({ imageId, reference, service }: ServiceContainer) => {
+    const image = await engine.inspect(ctx, 'images', imageId);
+    // With the containerd image store, a build has a digest too, but Compose has labeled it.
+    if (image === null || image.Config.Labels[PROJECT_LABEL] === project) return [];
+    return savedImageOf(reference, image).digest === undefined ? [] : [service];
+  };
+  return {
+    containers,
+    images: Object.fromEntries(await Promise.all(references.map(idOf))),
+    pulled: (await Promise.all(containers.map(ifPulled))).flat(),
+  };
 }
 
 /**

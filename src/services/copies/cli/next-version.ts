@@ -113,11 +113,12 @@ async function withContents(project: Compose, model: JsonObject, options: RunOpt
 export async function pullAndBuild(
   context: CommandContext,
   project: Compose,
-  { model, services }: NextVersion,
+  next: NextVersion,
   options: RunOptions,
 ): Promise<void> {
+  const { services } = next;
   const names = services.map(({ name }) => name);
-  const built = names.filter((name) => 'build' in serviceIn(model, name));
+  const built = names.filter((name) => isBuilt(next, name));
   const steps = [
     { verb: 'pull', doing: 'pulling', names: names.filter((name) => !built.includes(name)) },
     { verb: 'build', doing: 'building', names: built },
@@ -137,6 +138,13 @@ export async function pullAndBuild(
         ...indented(lastLines),
       ]);
   }
+}
+
+/** Many projects publish an image, and also say how to build it. Whoever has pulled it stays with that. */
+function isBuilt({ model, pulled }: NextVersion, name: string): boolean {
+  const service = serviceIn(model, name);
+  if (!('build' in service)) return false;
+  return !('image' in service) || service['pull_policy'] === 'build' || !pulled.includes(name);
 }
 
 /** Describes what `pullAndBuild` is about to do. */
