@@ -25,7 +25,8 @@ export type { ComposeFiles } from './sending/compose-files.js';
 // Pure functions of the model.
 export { isLinkInBackup, rejectChangedPaths } from './agreed-paths.js';
 export { isFailingNow } from './health/faults.js';
-export { notesOnDefinition } from './inspection.js';
+export { isBuiltByCompose, notesOnDefinition } from './inspection.js';
+export { repositoryOf as imageRepositoryOf, savedImageOf } from './observation.js';
 export { inDirectory } from './model/state.js';
 export { aboutPlace, describePlace, gapOf, isBackedUpInPlace, mountPathOf } from './places/place.js';
 export { hasNoData } from './places/places.js';

@@ -127,21 +127,31 @@ async function findRefusals(ctx: Ctx, { userDisk }: ProjectDeps, project: Projec
   );
 }
 
+/** True for the name that Compose gives the image of a service that it builds. */
+export function isBuiltByCompose(
+  { containers, deployment, project }: Pick<Definition, 'containers' | 'deployment' | 'project'>,
+  reference: string,
+): boolean {
+  const { buildContexts = [] } = deployment.contents ?? {};
+  return (
+    buildContexts.length > 0 &&
+    containers.some(({ service }) =>
+      ['-', '_'].some((separator) => `${reference}:`.startsWith(`${project}${separator}${service}:`)),
+    )
+  );
+}
+
 /** Returns what an empty host needs besides the backup, as far as the definition shows it. */
 export function notesOnDefinition({
   containers,
   deployment,
   project,
 }: Omit<Definition, 'networks' | 'volumes'>): string[] {
-  const { buildContexts = [], deleted = [], unsetVariables = [] } = deployment.contents ?? {};
+  const { deleted = [], unsetVariables = [] } = deployment.contents ?? {};
   const unset = unsetVariables.filter((name) => !ALWAYS_SET.includes(name));
-  const isBuilt = (reference: string) =>
-    buildContexts.length > 0 &&
-    containers.some(({ service }) =>
-      ['-', '_'].some((separator) => `${reference}:`.startsWith(`${project}${separator}${service}:`)),
-    );
   const local = deployment.images.filter(
-    ({ digest, reference }) => digest === undefined && !isBuilt(reference),
+    ({ digest, reference }) =>
+      digest === undefined && !isBuiltByCompose({ containers, deployment, project }, reference),
   );
   return [
     ...(deleted.length > 0

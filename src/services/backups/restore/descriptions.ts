@@ -28,6 +28,7 @@ import {
   volumeFormat,
 } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
+import { publishedImagesOf } from './images.js';
 import type { ProjectBackup } from './restore-requests.js';
 import { backupOptions } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
@@ -77,13 +78,6 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
   const { configuration, images, objects, places = [] } = description;
   const { containers = [], networks = [] } = objects ?? {};
   const { source, files, volumes } = configuration;
-  const notes = images
-    .filter(({ reference }) => /^[^:@]*(:latest)?$/.test(reference.split('/').at(-1) ?? ''))
-    .flatMap(({ reference, digests: [digest] = [] }) =>
-      digest === undefined
-        ? []
-        : `the image ${reference} may be newer than the data now. At the backup, it was ${digest}`,
-    );
   const deployment = {
     ...configuration,
     images: images.map(({ digests: [digest] = [], ...image }) => ({ ...image, digest })),
@@ -102,10 +96,10 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
     places,
     profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
     unnamedVolumes: unnamedVolumesOf(description),
+    images: publishedImagesOf({ project: name, containers, deployment }),
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
     gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
     notes: [
-      ...notes,
       ...places.flatMap(noteOnAbsent),
       ...(objects ? notesOnDefinition({ project: name, containers, deployment }) : []),
     ],

@@ -4,6 +4,7 @@ import type { Deployment } from '../../projects/front.js';
 import type { OverrideContent } from '../../../docker/compose-override.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
+import type { PublishedImage } from './images.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
@@ -102,6 +103,7 @@ export interface ProjectBackup extends RestoredProject {
   /** Docker's names of the volumes in its files. */
   readonly volumes: readonly string[];
   readonly places: readonly SavedPlace[];
+  readonly images: readonly PublishedImage[];
   /** The networks that Compose does not create. */
   readonly externalNetworks: readonly Pick<SavedNetwork, 'name' | 'spec'>[];
   /** What the backup lacks, although the project needs it. */

@@ -4,3 +4,4 @@ export { copyCommands } from './commands.js';
 export { clonedProjectJson } from './json.js';
 
 export const loadCloning = () => import('./clone.js');
+export const loadPrograms = () => import('./docker.js');

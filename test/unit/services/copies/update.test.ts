@@ -107,17 +107,20 @@ it.each([
   ['build', 'has no digest', [], {}, {}],
   ['build', 'Compose has built', ['app@sha256:1'], { 'com.docker.compose.project': 'shop' }, {}],
   ['build', 'must be built', ['app@sha256:1'], {}, { pull_policy: 'build' }],
-])('runs %s for a service with "image" and "build" whose image %s', async (verb, _, RepoDigests, labels, more) => {
-  const engine = cluster.dockers.one;
-  const id = engine.tags.get('app:1')!;
-  engine.images.set(id, labels);
-  engine.imageFacts.set(id, { RepoDigests });
-  const output = JSON.stringify({ services: { app: { image: 'app:1', build: {}, ...more } } });
-  vi.mocked(docker.compose).mockResolvedValue({ isOk: true, output, lastLines: [] });
-  await update();
-  const verbs = vi.mocked(docker.compose).mock.calls.map(([, [first]]) => first);
-  expect(verbs.filter((one) => one !== 'config')).toEqual([verb]);
-});
+])(
+  'runs %s for a service with "image" and "build" whose image %s',
+  async (verb, _, RepoDigests, labels, more) => {
+    const engine = cluster.dockers.one;
+    const id = engine.tags.get('app:1')!;
+    engine.images.set(id, labels);
+    engine.imageFacts.set(id, { RepoDigests });
+    const output = JSON.stringify({ services: { app: { image: 'app:1', build: {}, ...more } } });
+    vi.mocked(docker.compose).mockResolvedValue({ isOk: true, output, lastLines: [] });
+    await update();
+    const verbs = vi.mocked(docker.compose).mock.calls.map(([, [first]]) => first);
+    expect(verbs.filter((one) => one !== 'config')).toEqual([verb]);
+  },
+);
 
 describe('the name of an image', () => {
   const pull = () => cluster.dockers.one.tags.set('app:1', 'sha256:new');

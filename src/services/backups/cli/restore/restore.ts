@@ -28,6 +28,7 @@ import { confirmFiles } from './consent.js';
 import { type DirectoriesPlan, planDirectories, type PlannedDirectory } from './project-directories.js';
 import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
 import { prepareDirectory, rejectOpenParent } from './directory.js';
+import { pullImages } from './images.js';
 import { requestFor } from '../files.js';
 import { restoreFromSnapshot } from '../versions.js';
 import { copyFiles, findFiles } from './project-files.js';
@@ -95,7 +96,7 @@ async function carryOut(
   const warnings = projects.flatMap(({ backup }) => backup.warnings ?? []);
   if (warnings.length > 0) printLines(context, lines(warnings));
   if (dryRun) return restore.preview(projects);
-  if (running !== null) return restore.followProjects(running, projects);
+  if (running !== null) return restore.followProjects(running, projects, options);
   if (plan.restores.length + projects.length > 0) printLines(context, tableOf(plan, projects));
   // Whoever answers the questions has to know which newer backups the plan passes over.
   if (context.input.isTerminal) printLines(context, restore.takeNotes());
@@ -109,7 +110,7 @@ async function carryOut(
   );
   await confirmLostVolumes(context, plan, options);
   if (!isOfProjects) return restore.restoreVolume();
-  return restore.followProjects(await restore.beginProjects(projects, options), projects);
+  return restore.followProjects(await restore.beginProjects(projects, options), projects, options);
 }
 
 /**
@@ -272,7 +273,11 @@ class Restore {
     return (await this.#context.admin.post('/v1/project-restores', agreed, READ_TIMEOUT_MS)).operation;
   }
 
-  async followProjects(operation: string, projects: readonly PlannedProject[]): Promise<RestoreOutput> {
+  async followProjects(
+    operation: string,
+    projects: readonly PlannedProject[],
+    options: RestoreOptions,
+  ): Promise<RestoreOutput> {
     explainInterrupt(this.#context, 'restore', operation);
     await followMove(this.#context, operation).catch((reason: unknown) => {
       // The result says what has failed, and also what has not.
@@ -283,7 +288,7 @@ class Restore {
     this.#notes.push(...result.notes);
     this.#problems.push(...result.problems);
     for (const project of projects)
-      if (result.projects.includes(project.backup.name)) await this.#advise(project);
+      if (result.projects.includes(project.backup.name)) await this.#prepareStart(project, options);
     this.#warnOfMixedData();
     return this.#output({ restored: this.#restored, projects: result.projects }, lines(this.#restored));
   }
@@ -321,6 +326,11 @@ class Restore {
   #noteGaps({ backup, directories, files, paths }: PlannedProject): void {
     const gaps = [...backup.gaps, ...files.gaps, ...directories.gaps, ...paths.gaps];
     this.#gaps.push(...gaps.map((gap) => plain(`gap in project ${backup.name}: ${gap}`)));
+  }
+
+  async #prepareStart(project: PlannedProject, { filesIn }: RestoreOptions): Promise<void> {
+    this.#notes.push(...(await pullImages(this.#context, project.backup.images, filesIn === undefined)));
+    await this.#advise(project);
   }
 
   /** Warns of missing volumes: Compose would silently create them, and the application would start empty. */

@@ -91,6 +91,7 @@ function addProject(name: string, places: SavedPlace[], names: string[] = []): v
     places,
     volumes: [],
     externalNetworks: [],
+    images: [],
     gaps: [],
     notes: [],
   });

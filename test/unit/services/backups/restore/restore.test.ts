@@ -481,7 +481,6 @@ describe('a project', () => {
     expect(fs.readFileSync(file, 'utf8')).toBe('saved');
     expect(notes).toEqual([
       `wrote ${file}`,
-      'the image app may be newer than the data now. At the backup, it was app@sha256:1',
       expect.stringMatching(/would create them empty: cache$/),
       expect.stringMatching(/^to start project shop: cd .* && docker compose up -d$/),
     ]);
@@ -535,7 +534,7 @@ describe('a project', () => {
     const description = { host: 'old', configuration, images, volumes: [] };
     await cluster.backUp({ type: 'project', name: 'shop', project: 'shop' }, description, PROJECT_FILE);
     const { notes = [] } = await cluster.restore('--all');
-    expect(notes.filter((note) => note.includes('curl evil'))).toHaveLength(2);
+    expect(notes.filter((note) => note.includes('curl evil'))).toHaveLength(1);
     // The program prints each note as one line, and escapes the line breaks in it.
     expect(notes.filter((note) => note.startsWith('to start'))).toEqual([]);
   });
