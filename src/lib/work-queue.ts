@@ -24,6 +24,8 @@ export interface WorkQueueOptions {
   readonly backoff?: Backoff;
   /** How many keys run at the same time. By default, all do. */
   readonly concurrency?: number;
+  /** Each lane has the `concurrency` to itself. By default, all keys are in one. */
+  readonly laneOf?: (key: string) => string | undefined;
   /** A run that takes longer continues, but gives its slot to the next key. */
   readonly slotMs?: number | undefined;
   /** `add` waits this long, so that one run serves a burst of events. */
@@ -59,8 +61,8 @@ export class WorkQueue {
   /** These wait for a slot, or for the end of their own run. The oldest comes first. */
   readonly #ready = new Set<string>();
   readonly #running = new Set<string>();
-  /** The running keys that count against the concurrency. */
-  readonly #slots = new Set<string>();
+  /** The running keys that count against the concurrency, each with its lane. */
+  readonly #slots = new Map<string, string | undefined>();
   /** The running keys whose result must be ignored. */
   readonly #removed = new Set<string>();
   readonly #retries = new Map<string, RetryState>();
@@ -166,12 +168,17 @@ export class WorkQueue {
   }
 
   #beginRuns(): void {
-    const { concurrency = Infinity } = this.#options;
+    const { concurrency = Infinity, laneOf } = this.#options;
     if (this.#ctx.signal.aborted) this.keepOnly(() => false);
     for (const key of this.#ready) {
-      if (this.#slots.size >= concurrency) return;
-      if (!this.#running.has(key)) void this.#run(key);
+      const taken = laneOf ? this.#slotsIn(laneOf(key)) : this.#slots.size;
+      if (taken >= concurrency && !laneOf) return;
+      if (taken < concurrency && !this.#running.has(key)) void this.#run(key);
     }
+  }
+
+  #slotsIn(lane: string | undefined): number {
+    return [...this.#slots.values()].filter((one) => one === lane).length;
   }
 
   async #run(key: string): Promise<void> {
@@ -186,14 +193,14 @@ export class WorkQueue {
   }
 
   #takeSlot(key: string): () => void {
-    const { slotMs } = this.#options;
+    const { laneOf, slotMs } = this.#options;
     const release = () => {
       clearTimeout(timer);
       this.#slots.delete(key);
       this.#beginRuns();
     };
     const timer = slotMs === undefined ? undefined : startTimer(release, slotMs);
-    this.#slots.add(key);
+    this.#slots.set(key, laneOf?.(key));
     return release;
   }
 

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - While nothing is due, a check reads only from memory.
  * - Nothing begins from outdated records, or while another host has the node ID of this one.
- * - Each schedule runs one subject after the other, and asks again right before a run whether it is due.
+ * - Each lane of a schedule runs one subject after the other, and asks again right before a run whether it is
+ *   due.
  * - A failed run is retried after 15 minutes, and then with doubling pauses. A new period or new settings end
  *   the pause.
  */
@@ -36,6 +37,8 @@ export interface DueRun {
    * All settings that a user may change to fix a failure. If this text changes, earlier runs no longer count.
    */
   readonly settings: string;
+  /** A run waits only for those in its lane, such as the backups into one repository. By default, for all. */
+  readonly lane?: string | undefined;
   /** A run that throws has `failed`. */
   run(ctx: Ctx, attempt: ScheduledAttempt): Promise<Outcome>;
 }
@@ -73,6 +76,7 @@ export function startSchedules(ctx: Ctx, deps: VolumeDeps, schedules: readonly S
 interface DueState {
   readonly settings: string;
   readonly periodNumber: number;
+  readonly lane: string | undefined;
   isDone: boolean;
 }
 
@@ -95,6 +99,7 @@ export class ScheduleQueue {
       run: (subject) => this.#run(subject),
       backoff: { minMs: SCHEDULE_BACKOFF.minMs, maxMs: maxPauseMs },
       concurrency: 1,
+      laneOf: (subject) => this.#dueStates.get(subject)?.lane,
       slotMs,
       isPolled: true,
     });
@@ -132,9 +137,9 @@ export class ScheduleQueue {
   }
 
   /** Returns the same object until the settings or the period change. */
-  #noteDueState(subject: string, { period, settings }: DueRun): DueState {
+  #noteDueState(subject: string, { lane, period, settings }: DueRun): DueState {
     const last = this.#dueStates.get(subject);
-    const now = { settings, periodNumber: periodNumber(period, new Date()), isDone: false };
+    const now = { settings, periodNumber: periodNumber(period, new Date()), lane, isDone: false };
     if (last?.settings === settings && last.periodNumber === now.periodNumber) return last;
     this.#dueStates.set(subject, now);
     return now;

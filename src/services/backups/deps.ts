@@ -1,3 +1,4 @@
+import type { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { Core } from '../core.js';
 import type { Projects } from '../projects/front.js';
 import type { ProjectSummaries } from './projects/summaries.js';
@@ -22,6 +23,8 @@ export interface BackupDeps extends Core {
   readonly allowed: AllowedRepositories;
   readonly integrity: Integrity;
   readonly savedFiles: SavedFiles;
+  /** By project (making/turns.ts). */
+  readonly turns: KeyedMutex;
   readonly reports: Reports;
   readonly summaries: ProjectSummaries;
   /** For how long a scheduled backup may hold writers. */

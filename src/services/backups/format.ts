@@ -194,7 +194,7 @@ export const identityShape = z.object({
   emptied: tagValue.optional(),
   /** The values of further tags `emptied`, if one is too short. */
   moreEmptied: z.array(tagValue).max(MAX_EMPTIED_TAGS).optional(),
-  /** Only for the files of a project: it has several repositories, which get their backups in a row. */
+  /** Only for the files of a project: it has several repositories, which get their backups at about the same time. */
   isOneOfSeveral: z.literal(true).optional(),
 });
 /** Says what a backup contains, and why it was made. */

@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
 import { copiesPlugin, sysctlWriter } from '../copies/front.js';
@@ -130,6 +131,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
     allowed,
     integrity: new Integrity({ restic, repositories, reports }),
     savedFiles: new SavedFiles(),
+    turns: new KeyedMutex(),
     reports,
     summaries: createProjectSummaries(core),
     maxHoldMs: settingOf(core.config, maxHoldSetting),

@@ -49,14 +49,24 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
     : UNASKED_HOLD_MS;
   const results: BackupResult[] = [];
   const failures: string[] = [];
-  for (const repository of repositories.length > 0 ? repositories : [options.repo])
-    try {
-      results.push(await backUp(context, { ...request, repository, maxHoldMs }));
-    } catch (reason) {
-      // One repository that fails does not keep the others from their backups.
-      if (repositories.length === 0 || !(reason instanceof Failure)) throw reason;
-      failures.push(`the backup in repository ${repository ?? ''} has failed: ${reason.message}`);
-    }
+  // One repository that fails or hangs does not keep the others from their backups.
+  const failIn = (repository: string | undefined) => (reason: unknown) => {
+    if (repositories.length === 0 || !(reason instanceof Failure)) throw reason;
+    failures.push(`the backup in repository ${repository ?? ''} has failed: ${reason.message}`);
+    return null;
+  };
+  const begun = new Map<string | undefined, string>();
+  for (const repository of repositories.length > 0 ? repositories : [options.repo]) {
+    const operation = await admin
+      .post('/v1/backup-runs', { ...request, repository, maxHoldMs }, BEGIN_TIMEOUT_MS)
+      .catch(failIn(repository));
+    if (operation) begun.set(repository, operation.id);
+  }
+  if (begun.size > 0) explainInterrupt(context, 'backup', [...begun.values()].join(' '));
+  for (const [repository, id] of begun) {
+    const result = await awaitResult(context, id).catch(failIn(repository));
+    if (result) results.push(result);
+  }
   const [first] = results;
   if (first === undefined) throw new Failure(exitCodes.failed, failures);
   const idOf = ({ backups, whole }: BackupResult) => (type === 'project' ? whole?.id : backups[0]?.id);
@@ -79,12 +89,7 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
   };
 };
 
-async function backUp(
-  context: CommandContext,
-  request: InputOf<'POST', '/v1/backup-runs'>,
-): Promise<BackupResult> {
-  const { id } = await context.admin.post('/v1/backup-runs', request, BEGIN_TIMEOUT_MS);
-  explainInterrupt(context, 'backup', id);
+async function awaitResult(context: CommandContext, id: string): Promise<BackupResult> {
   await followOperation(context, id, UPLOAD_TIMEOUT_MS);
   return context.admin.get('/v1/backup-runs/:id', { id });
 }

@@ -25,8 +25,10 @@ import {
   backupCheckpoint,
   type BackupParameters,
   backupParameters,
+  MANUAL_BACKUP,
   type RunningBackup,
   RunState,
+  SCHEDULED_BACKUP,
 } from './run-state.js';
 import type { RunVolume } from './run-volumes.js';
 import { backUp, cleanUp, giveUpOpenUpload } from './run.js';
@@ -62,7 +64,7 @@ export function manualBackupKind(deps: BackupDeps): BackupKind {
     );
   return {
     ...common,
-    name: 'backup',
+    name: MANUAL_BACKUP,
     steps: [{ name: 'backing up', retry: RETRY, run: backUpAll }],
     undo: (ctx, running) => undo(ctx, deps, running),
   };
@@ -74,7 +76,7 @@ export function manualBackupKind(deps: BackupDeps): BackupKind {
 export function scheduledBackupKind(deps: BackupDeps): BackupKind {
   return {
     ...common,
-    name: 'scheduled backup',
+    name: SCHEDULED_BACKUP,
     steps: [
       { name: 'backing up', retry: RETRY, run: (ctx, running) => backUpDue(ctx, deps, running) },
       {

@@ -21,6 +21,7 @@ import { runCommand, runPostCommands } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
 import type { RunState } from './run-state.js';
+import { inTurn } from './turns.js';
 
 /** Returns null for a directory that needs no backup now. */
 export type PositionOf = (directory: string) => SeriesPosition | null;
@@ -38,18 +39,25 @@ export async function uploadDirectories(
   const due = directoriesOf(read).filter(({ backup }) => positionOf?.(backup) !== null);
   const { inspected } = read;
   if (due.length === 0 || inspected === null) return [];
-  const { labeled, places: held, stopped } = await findHold(ctx, run.deps, read.description.name, due);
+  const currentHold = () => findHold(ctx, run.deps, read.description.name, due);
   const uploaded: Backup[] = [];
   const upload = async (places: readonly DirectoryPlace[]) => {
     for (const group of groupsOf(inspected, places))
       uploaded.push(...(await uploadGroup(ctx, run, { ...read, inspected }, group, positionOf)));
   };
+  let { places: held } = await inTurn(ctx, run, currentHold);
   if (held.length > 0) {
-    await run.save(ctx, { holdsDirectories: true });
-    for (const user of labeled) await runCommand(ctx, run.deps, user, 'pre');
-    if (stopped.length > 0) await run.operation.containers.suspend(ctx, stopped);
-    await upload(held);
-    await releaseDirectories(ctx, run);
+    // Neither a stopped database nor the run for another repository must wait for a lock in this one.
+    await run.deps.restic.awaitUnlocked(ctx, await run.repositoryForHostFiles(ctx));
+    held = await inTurn(ctx, run, async () => {
+      const { labeled, places, stopped } = await currentHold();
+      await run.save(ctx, { holdsDirectories: true });
+      for (const user of labeled) await runCommand(ctx, run.deps, user, 'pre');
+      if (stopped.length > 0) await run.operation.containers.suspend(ctx, stopped);
+      await upload(places);
+      await releaseDirectories(ctx, run);
+      return places;
+    });
   }
   await upload(due.filter((place) => !held.includes(place)));
   return uploaded;

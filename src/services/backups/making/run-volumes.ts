@@ -22,6 +22,7 @@ import { isComplete } from './due.js';
 import { prepareContainers, resumeContainers, usingHostsOf } from './labeled-containers.js';
 import type { SeriesPosition } from './retention.js';
 import type { RunState } from './run-state.js';
+import { inTurn } from './turns.js';
 import { findDockerFacts, uploadCopy } from './upload.js';
 
 export interface RunVolume {
@@ -42,10 +43,14 @@ export async function uploadVolumes(
   volumes: readonly RunVolume[],
   health: BackupIdentity['health'],
 ): Promise<[string, Backup[]]> {
-  await run.operation.reserve(ctx);
-  const records = await Promise.all(volumes.map(({ key }) => fetchComplete(ctx, run, key)));
-  await using snapshot = await takeSnapshot(ctx, run, records);
-  await releaseVolumes(ctx, run);
+  await using stack = new AsyncDisposableStack();
+  const { records, snapshot } = await inTurn(ctx, run, async () => {
+    await run.operation.reserve(ctx);
+    const complete = await Promise.all(volumes.map(({ key }) => fetchComplete(ctx, run, key)));
+    const taken = stack.use(await takeSnapshot(ctx, run, complete));
+    await releaseVolumes(ctx, run);
+    return { records: complete, snapshot: taken };
+  });
   const uploaded: Backup[] = [];
   for (const [index, copy] of snapshot.copies.entries()) {
     const [volume, position] = [records[index], volumes[index]?.position];

@@ -19,6 +19,7 @@ import { type ReadProject, readProject } from './projects.js';
 import { type PositionOf, releaseDirectories, uploadDirectories } from './run-directories.js';
 import type { RunState } from './run-state.js';
 import { releaseVolumes, type RunVolume, uploadVolumes } from './run-volumes.js';
+import { inTurn } from './turns.js';
 import { filesOfProject, listExisting } from './upload.js';
 import { rejectVanishedFiles } from './vanished-files.js';
 
@@ -161,7 +162,8 @@ async function readUnlessFailing(
 ): Promise<ReadProject | null> {
   try {
     const repository = await run.repositoryForHostFiles(ctx);
-    const read = await readProject(ctx, run.deps, project);
+    // Containers that another run has stopped would make it look broken.
+    const read = await inTurn(ctx, run, () => readProject(ctx, run.deps, project));
     if (run.operation.parameters.allowsMissingFiles === true) return read;
     await run.note(ctx, await rejectVanishedFiles(ctx, run.deps, repository, read, earlier));
     return read;

@@ -7,6 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
+import type { OperationWith } from '../../../operations/operations.js';
 import { hasCode } from '../../../errors.js';
 import { keyOf, requireVolume } from '../../../volumes/lookup.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
@@ -100,9 +101,9 @@ export class ScheduledBackups {
     const { maxHoldMs, node, operations, repositories } = this.#deps;
     const { followedChange, isAlone = false, isFurther = false, parent, project } = due;
     return this.#locks.run('', ctx.signal, async () => {
-      const running = await this.#runningFor(ctx, project);
-      if (running) return running;
       const [repository, now] = [await repositories.get(ctx, due.repository), new Date()];
+      const running = await this.#runningFor(ctx, project, repository);
+      if (running) return running;
       const joins = (name: string) =>
         isFurther
           ? this.#hasSchedule(name)
@@ -129,16 +130,16 @@ export class ScheduledBackups {
     { dueAt, isAlone, maxHoldMs, volume: key }: DueBackup,
   ): Promise<OperationRecord> {
     const { node, operations, records, repositories } = this.#deps;
-    const running = (await operations.runningOf(ctx, this.#kind)).find(
-      (one) => canRunBackups(this.#deps, one.node) && one.volumes.some(({ id }) => id === key.id),
-    );
-    if (running) return running;
     await records.fetch(ctx, key.name);
     const volume = await requireVolume(ctx, this.#deps, key);
     const repository = await repositories.get(ctx, volumePlanOf(records, volume).repository);
+    const running = (await this.#runningIn(ctx, repository)).find(
+      (one) => canRunBackups(this.#deps, one.node) && one.volumes.some(({ id }) => id === key.id),
+    );
+    if (running) return running;
     const project = await projectOfVolume(ctx, this.#deps, key.name);
-    // Two runs would read the directories of the project at the same time.
-    const ofProject = project && (await this.#runningFor(ctx, project.name));
+    // Two runs would give the directories of the project the same sequence numbers.
+    const ofProject = project && (await this.#runningFor(ctx, project.name, repository));
     if (ofProject) return ofProject;
     // The run would save directories that are half restored, or lose its volumes. The schedule waits, and
     // asks again.
@@ -157,10 +158,14 @@ export class ScheduledBackups {
     });
   }
 
-  async #runningFor(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
-    const { node, operations } = this.#deps;
-    return (await operations.runningOf(ctx, this.#kind)).find(
-      (one) => one.node === node && one.parameters.project === project,
+  async #runningIn(ctx: Ctx, { name }: Repository): Promise<OperationWith<BackupParameters>[]> {
+    const running = await this.#deps.operations.runningOf(ctx, this.#kind);
+    return running.filter(({ parameters }) => parameters.repository === name);
+  }
+
+  async #runningFor(ctx: Ctx, project: string, repository: Repository): Promise<OperationRecord | undefined> {
+    return (await this.#runningIn(ctx, repository)).find(
+      (one) => one.node === this.#deps.node && one.parameters.project === project,
     );
   }
 

@@ -9,7 +9,8 @@
  * - The clock of this host says what is due, also if another host runs the backup. With two clocks that
  *   differ, the backup could be repeated endlessly.
  * - A host that was off makes one backup, not all that it has missed.
- * - A project has a run and a pause after failures for each of its repositories.
+ * - A project has a run and a pause after failures for each of its repositories. No run waits for one into
+ *   another repository, except for its turn with the containers (turns.ts).
  * - The schedule of a project comes from the files of this host, because any host can write a record.
  */
 import type { Parent } from '../../../cluster/state/operation-record.js';
@@ -29,6 +30,7 @@ import { failureOf } from '../summary.js';
 import { isProjectDue, mayBeDue, repositoryOf, unfollowedChangeOf } from './due.js';
 import { outdatedVolumesOf, partsOf, passOnSchedule } from './project-volumes.js';
 import { canRunBackups, type ScheduledBackups } from './scheduled-backups.js';
+import { runningBackupsOf } from './turns.js';
 
 /** A subject that needs a run. */
 interface Due {
@@ -45,7 +47,7 @@ const MAX_JOINT_FAILURES = 2;
 
 export class BackupSchedules implements Schedule {
   readonly what = 'make a scheduled backup';
-  /** A long upload must not delay all other subjects. */
+  /** A long upload must not delay all other subjects of its repository. */
   readonly slotMs = 30 * 60_000;
   readonly #deps: BackupDeps;
   readonly #backups: ScheduledBackups;
@@ -76,6 +78,7 @@ export class BackupSchedules implements Schedule {
     return {
       // Weekly and monthly periods start at the start of a day, so `daily` covers them.
       period: plan.schedule.has('hourly') ? 'hourly' : 'daily',
+      lane: repository?.name,
       settings: JSON.stringify([id, formatSchedule(plan.schedule), repository, ...due.settings]),
       run: (ctx, attempt) =>
         due.run(ctx, attempt).catch((reason: unknown) => this.#reportFailure(ctx, due.subject, reason)),
@@ -182,9 +185,7 @@ export class BackupSchedules implements Schedule {
     if (!isDue && followedChange === undefined) return 'done';
     // `project protect` may still be converting the places, or a restore replacing them. A move runs on
     // another host, and only an extra backup waits for that: the host may be lost.
-    const running = (await deps.operations.running(ctx)).filter(
-      (one) => one.kind !== REHEARSAL && isForProject(one, project.name),
-    );
+    const running = await this.#operationsBefore(ctx, subject);
     if (running.some((one) => one.node === deps.node || !isDue)) return 'postponed';
 
     const { repository } = subject.plan;
@@ -201,6 +202,17 @@ export class BackupSchedules implements Schedule {
         outcome = 'failed';
     }
     return outcome;
+  }
+
+  /** Leaves out the backups into other repositories, and the `project protect` that waits for one. */
+  async #operationsBefore(ctx: Ctx, { name, plan }: Subject): Promise<OperationRecord[]> {
+    const { operations, repositories } = this.#deps;
+    const beside = (await runningBackupsOf(ctx, this.#deps, name))
+      .filter(({ repository }) => repository !== repositoryOf(repositories, plan)?.name)
+      .flatMap(({ id, parent }) => [id, parent?.id]);
+    return (await operations.running(ctx)).filter(
+      (one) => one.kind !== REHEARSAL && isForProject(one, name) && !beside.includes(one.id),
+    );
   }
 
   async #backUpVolume(ctx: Ctx, volume: VolumeRecord, attempt: ScheduledAttempt): Promise<Outcome> {

@@ -163,6 +163,11 @@ export class JobRestic implements Restic {
     await commands.run(ctx, repository, { words: ['snapshots', '--json', ...filter], onOutput });
   }
 
+  async awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void> {
+    await this.#rejectOther(ctx, repository);
+    await this.#parts.locks.run(ctx, repository, { words: ['cat', 'config'] }, BACKUP_WAIT_MINUTES);
+  }
+
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
     const { identity } = request;
     const summary = await this.#save(ctx, repository, backupCommand(request), new BackupOutput(request));

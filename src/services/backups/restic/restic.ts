@@ -205,6 +205,8 @@ export interface Restic {
    * @param ids beginnings of IDs. Reads only these, so that no other file matters, and no mark either
    */
   listAll(ctx: Ctx, repository: Repository, ids?: readonly string[]): Promise<Backup[]>;
+  /** Waits as long as a backup would, until no prune or the like has locked the repository. */
+  awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
   /** Like `backup` for each, at the cost of one. They share a snapshot, so they fail and go only together. */

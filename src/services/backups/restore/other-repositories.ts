@@ -26,7 +26,7 @@ export interface NewerBackups {
 /** A repository that was lost with the hosts must not hold up the restore from another. */
 const OTHER_REPOSITORY_MS = 60_000;
 
-/** A project with several repositories gets a backup in each, one after the other. */
+/** A project with several repositories gets a backup in each at about the same time. */
 const ROUND_MS = 10 * 60_000;
 
 /**
@@ -85,7 +85,7 @@ export async function searchOtherRepositories(
   return found;
 }
 
-/** Returns the backups of the runs that have followed a complete one of their kind in `own` at once. */
+/** Returns the backups of the runs that have begun during a complete one of their kind in `own`, or right after it. */
 function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<Backup> {
   const complete = runsOf(own).flatMap((run) => {
     const files = run.find(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);
@@ -94,12 +94,12 @@ function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<B
   });
   const isOfRound = (run: readonly Backup[]) =>
     complete.some(({ endMs, files }) => {
-      const delayMs = Date.parse(run[0]?.time ?? '') - endMs;
+      const begunMs = Date.parse(run[0]?.time ?? '');
       const isSame = ({ kind, project, rolledBack, type }: Backup) =>
         project === files.name &&
         kind === files.kind &&
         (type !== 'project' || rolledBack === files.rolledBack);
-      return delayMs >= 0 && delayMs < ROUND_MS && run.every(isSame);
+      return begunMs >= Date.parse(files.time) && begunMs < endMs + ROUND_MS && run.every(isSame);
     });
   return new Set(runsOf(others).filter(isOfRound).flat());
 }

@@ -229,6 +229,7 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       await restic.forget(ctx, repository, [first.id]);
       expect(await restic.invalidate(ctx, repository, third.id)).toBe(true);
       await restic.prune(ctx, repository);
+      await restic.awaitUnlocked(ctx, repository);
       expect(await listIds()).toEqual([kept.id]);
       await restic.check(ctx, repository, { readsData: true, locks: true });
       await restic.restore(ctx, repository, { id: kept.id, dataDirectory });

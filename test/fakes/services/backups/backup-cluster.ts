@@ -15,6 +15,7 @@ import type { Ctx } from '../../../../src/context.js';
 import type { ComposeSource } from '../../../../src/docker/compose-source.js';
 import { PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
+import { KeyedMutex } from '../../../../src/lib/keyed-mutex.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import { createProjectExtension } from '../../../../src/services/backups/projects/extension.js';
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
@@ -145,6 +146,7 @@ export class BackupCluster extends UndoCluster {
         ...parts,
         clusterId: 'cluster',
         savedFiles: new SavedFiles(),
+        turns: new KeyedMutex(),
         state: this.memory,
         restic: stub<BackupDeps['restic']>({
           list: (caller, repository) => this.restic.list(caller, repository),
@@ -155,6 +157,7 @@ export class BackupCluster extends UndoCluster {
           forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
           invalidate: (caller, repository, id) => this.restic.invalidate(caller, repository, id),
           readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),
+          awaitUnlocked: (caller) => this.restic.awaitUnlocked(caller),
           prune: (caller) => this.restic.prune(caller),
         }),
         repositories,

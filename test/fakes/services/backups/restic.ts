@@ -243,6 +243,10 @@ export class FakeRestic implements Restic {
     this.stored = staying;
   }
 
+  awaitUnlocked(ctx: Ctx, _repository?: Repository): Promise<void> {
+    return this.#begin('awaitUnlocked', ctx);
+  }
+
   prune(ctx: Ctx): Promise<void> {
     return this.#begin('prune', ctx);
   }

@@ -1,23 +1,32 @@
 /** The project `shop` has the volume `db` and a directory, and the repositories `main` and `s3`. */
-import { expect, it } from 'vitest';
-import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { describe, expect, it } from 'vitest';
+import { sleep } from '../../../../../src/lib/sleep.js';
+import { type Repository, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import { eventually } from '../../../../support/eventually.js';
 
 const MEDIA = '/srv/media';
+const PROTECT = `project protect shop --keep ${MEDIA} -o backup=daily:2 -o backup-repo=main,s3 -o backup-verify=none`;
 
-async function start(): Promise<BackupPlugins> {
+async function startUnprotected(): Promise<BackupPlugins> {
   const hosts = await BackupPlugins.start();
   await hosts.openebs('backup repo add s3 /mnt/s3');
   await createProjectVolume(hosts, 'db');
   await composeUp(hosts, { mounts: ['db:/data', `${MEDIA}:/media`] });
   hosts.restic.directories.set(MEDIA, { '/film': 'x'.repeat(100_000) });
-  await hosts.openebs(
-    `project protect shop --keep ${MEDIA} -o backup=daily:2 -o backup-repo=main,s3 -o backup-verify=none`,
-  );
+  return hosts;
+}
+
+async function start(scan: { database?: string } = {}): Promise<BackupPlugins> {
+  const hosts = await startUnprotected();
+  hosts.scans.set(MEDIA, scan);
+  await hosts.openebs(PROTECT);
   await passDays(hosts, 0);
   return hosts;
 }
+
+const isRunning = ({ dockers }: BackupPlugins) => dockers.one.containers.get('shop-app')?.isRunning;
 
 async function passDays(hosts: BackupPlugins, ...days: number[]): Promise<void> {
   for (const count of days) {
@@ -154,4 +163,85 @@ it('removes the second one only by force, and then reports that it is missing', 
   expect((await problemsOf(hosts)).map(({ what }) => what)).toEqual([
     expect.stringContaining('no backup repository "s3"'),
   ]);
+});
+
+/** Each such call waits until `end`. */
+function hangIn({ restic }: BackupPlugins, name: string, method: 'backup' | 'awaitUnlocked') {
+  const { promise, resolve } = Promise.withResolvers<undefined>();
+  const call = restic[method].bind(restic) as (...all: unknown[]) => Promise<never>;
+  restic[method] = async (...all: unknown[]) => {
+    if ((all[1] as Repository).name === name) await promise;
+    return call(...all);
+  };
+  return () => {
+    resolve(undefined);
+  };
+}
+
+const hasRuns = ({ restic }: BackupPlugins, name: string, count: number) =>
+  eventually(() => {
+    const files = restic.stored.filter((one) => one.repository === name && one.backup.type === 'project');
+    expect(files).toHaveLength(count);
+  });
+
+const ORDERS = [
+  ['main', 's3'],
+  ['s3', 'main'],
+] as const;
+
+describe.each(ORDERS)('while %s hangs', (hanging, other) => {
+  it.each(['schedule', 'hand'])(`${other} gets its backup by %s`, async (way) => {
+    const hosts = await start();
+    const end = hangIn(hosts, hanging, 'backup');
+    const running = way === 'hand' ? hosts.openebs('backup create --project shop') : passDays(hosts, 1);
+    await hasRuns(hosts, other, 2);
+    await hasRuns(hosts, hanging, 1);
+    end();
+    await running;
+    await hasRuns(hosts, hanging, 2);
+    expect(await problemsOf(hosts)).toEqual([]);
+  });
+
+  it(`at a lock, the database runs, and ${other} gets its backup`, async () => {
+    const hosts = await start({ database: 'PG_VERSION' });
+    const end = hangIn(hosts, hanging, 'awaitUnlocked');
+    const running = passDays(hosts, 1);
+    await hasRuns(hosts, other, 2);
+    expect(isRunning(hosts)).toBe(true);
+    end();
+    await running;
+  });
+});
+
+it('begins the second repository while `project protect` waits for the first', async () => {
+  const hosts = await startUnprotected();
+  const end = hangIn(hosts, 'main', 'backup');
+  const protecting = hosts.openebs(PROTECT);
+  await eventually(() => {
+    expect(hosts.restic.calls).toContain('list');
+  });
+  const scheduled = passDays(hosts, 0);
+  await hasRuns(hosts, 's3', 1);
+  end();
+  await Promise.all([protecting, scheduled]);
+  await hasRuns(hosts, 'main', 1);
+});
+
+it('starts no database while the run for the other repository reads its files', async () => {
+  const hosts = await start({ database: 'PG_VERSION' });
+  const backUp = hosts.restic.backup.bind(hosts.restic);
+  const seen: unknown[] = [];
+  hosts.restic.backup = async (ctx, repository, request) => {
+    if (request.live?.mount.source !== MEDIA) return backUp(ctx, repository, request);
+    seen.push(repository.name, isRunning(hosts));
+    // The other run has time for all of its steps.
+    await sleep(100);
+    seen.push(repository.name, isRunning(hosts));
+    return backUp(ctx, repository, request);
+  };
+  await hosts.openebs('backup create --project shop');
+  const [first, second] = seen[0] === 'main' ? ORDERS[0] : ORDERS[1];
+  expect(seen).toEqual([first, false, first, false, second, false, second, false]);
+  expect(isRunning(hosts)).toBe(true);
+  expect(new Set(hosts.restic.stored.map(({ backup }) => backup.health))).toEqual(new Set(['working']));
 });

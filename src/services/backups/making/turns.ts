@@ -1,0 +1,45 @@
+/**
+ * The runs of a project upload side by side, one for each repository. They take turns only for what concerns
+ * its containers.
+ *
+ * INVARIANT: during its turn, no other run has stopped a container of the project, or is between its commands.
+ * Otherwise that one could start a database whose files this one is reading.
+ */
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import type { Ctx } from '../../../context.js';
+import { sleep } from '../../../lib/sleep.js';
+import type { BackupDeps } from '../deps.js';
+import { backupCheckpoint, type BackupParameters, backupParameters, MANUAL_BACKUP, type RunState, SCHEDULED_BACKUP } from './run-state.js';
+
+const POLL_MS = 500;
+
+/** Runs `work` in the turn of this run. Without a project, the reservation of its volume is enough. */
+export function inTurn<Result>(ctx: Ctx, run: RunState, work: () => Promise<Result>): Promise<Result> {
+  const { deps, operation } = run;
+  const { project } = operation.parameters;
+  if (project === undefined) return work();
+  const isInTheWay = (other: OperationRecord) => other.id !== operation.id && holdsContainers(other);
+  return deps.turns.run(project, ctx.signal, async () => {
+    // A run that has failed, was canceled or has crashed starts its containers after its turn.
+    while ((await runningBackupsOf(ctx, deps, project)).some(isInTheWay)) await sleep(POLL_MS, ctx.signal);
+    return work();
+  });
+}
+
+/** Returns the backups of a project that run on this host, by hand or by schedule. */
+export async function runningBackupsOf(
+  ctx: Ctx,
+  { node, operations }: BackupDeps,
+  project: string,
+): Promise<(OperationRecord & Pick<BackupParameters, 'repository'>)[]> {
+  return (await operations.running(ctx)).flatMap((one) => {
+    if (![MANUAL_BACKUP, SCHEDULED_BACKUP].includes(one.kind) || one.node !== node) return [];
+    const { data } = backupParameters.safeParse(one.parameters);
+    return data?.project === project ? { ...one, repository: data.repository } : [];
+  });
+}
+
+function holdsContainers({ checkpoint }: OperationRecord): boolean {
+  const { holdsDirectories = false, hosts = [] } = backupCheckpoint.safeParse(checkpoint).data ?? {};
+  return holdsDirectories || hosts.length > 0;
+}
