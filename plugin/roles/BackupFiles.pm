@@ -16,26 +16,62 @@ sub scan {
     my ($directory, $list, $other_files, @restic) = @_;
     my ($files, $lines) = walk($directory);
     $files += $other_files;
-    if ($lines ne '' && $other_files > 0) {
-        open my $handle, '>', $list or die "cannot create $list: $!\n";
-        print {$handle} $lines;
-        close $handle or die "cannot write $list: $!\n";
+    if ($other_files > 0 && write_list($list, $lines)) {
         $files++;
         push @restic, '--tag=sparse-list';
     }
-    local $| = 1;
-    print qq({"message_type":"scan","files":$files}\n);
-    exec { $restic[0] } @restic, "--tag=files=$files" or die "cannot run restic: $!\n";
+    exec { $restic[0] } @restic, announce_files($files) or die "cannot run restic: $!\n";
+}
+
+# Like `scan` for $top/NAME of each tag part=NAME/..., and like `measure` for these tags. Each list is in a directory NAME too.
+sub scan_parts {
+    my ($top, $list, $other_files, $tags, @restic) = @_;
+    my ($all_files, @tags) = ($other_files);
+    for my $tag (split /,/, $tags) {
+        my $name = name_in($tag);
+        my ($files, $lines, $bytes) = walk("$top/$name");
+        $all_files += $files + write_list($list =~ s{([^/]+)\z}{$name/$1}r, $lines);
+        push @tags, "$tag/$files/$bytes";
+    }
+    exec { $restic[0] } @restic, announce_files($all_files), announce_parts(@tags) or die "cannot run restic: $!\n";
 }
 
 # Adds to each tag part=NAME/... the files and bytes that restic will find in $top/NAME, and starts restic with these tags.
 sub measure {
     my ($top, $tags, @restic) = @_;
     my $excluded = join '|', '(?!)', map { /\A--exclude=(.+)/s ? pattern_of($1) : () } @restic;
-    my @tags = map { join '/', $_, count_files("$top/" . (m{\Apart=([^/]+)})[0], qr/$excluded/s) } split /,/, $tags;
+    my @tags = map { join '/', $_, count_files("$top/" . name_in($_), qr/$excluded/s) } split /,/, $tags;
+    exec { $restic[0] } @restic, announce_parts(@tags) or die "cannot run restic: $!\n";
+}
+
+sub name_in {
+    my ($tag) = @_;
+    return ($tag =~ m{\Apart=([^/]+)})[0];
+}
+
+# Returns the number of files that it has written.
+sub write_list {
+    my ($list, $lines) = @_;
+    return 0 if $lines eq '';
+    open my $handle, '>', $list or die "cannot create $list: $!\n";
+    print {$handle} $lines;
+    close $handle or die "cannot write $list: $!\n";
+    return 1;
+}
+
+# Tells the plugin, and returns the option for restic.
+sub announce_files {
+    my ($files) = @_;
+    local $| = 1;
+    print qq({"message_type":"scan","files":$files}\n);
+    return "--tag=files=$files";
+}
+
+sub announce_parts {
+    my @tags = @_;
     local $| = 1;
     print '{"message_type":"parts","tags":[', join(',', map { qq("$_") } @tags), "]}\n";
-    exec { $restic[0] } @restic, map { "--tag=$_" } @tags or die "cannot run restic: $!\n";
+    return map { "--tag=$_" } @tags;
 }
 
 # The plugin uses only escapes, a star in a name, and /**/ for any number of directories.
@@ -61,12 +97,12 @@ sub count_files {
     return ($files, $bytes);
 }
 
-# Returns the number of regular files, and the list of the sparse ones. What cannot be read counts as one file, which restic then lacks.
+# Returns the number of regular files, the list of the sparse ones, and the size of all. What cannot be read counts as one file, which restic then lacks.
 # It goes in restic's order, because restic restores the content into the first of several hard links.
 sub walk {
     my ($top) = @_;
     my @pending = ($top);
-    my ($files, $lines, %is_listed) = (0, '');
+    my ($files, $lines, $bytes, %is_listed) = (0, '', 0);
     while (defined(my $path = pop @pending)) {
         my ($inode, $size, $blocks) = (lstat $path)[1, 7, 12];
         if (!defined $inode) {
@@ -79,12 +115,13 @@ sub walk {
             }
         } elsif (-f _) {
             $files++;
+            $bytes += $size;
             my $hole_bytes = $size - $blocks * 512;
             next if $hole_bytes < $MIN_HOLE_BYTES || $is_listed{$inode}++ || length $lines > $MAX_LIST_BYTES;
             $lines .= "$hole_bytes $size " . unpack('H*', substr $path, length $top) . "\n";
         }
     }
-    return ($files, $lines);
+    return ($files, $lines, $bytes);
 }
 
 # Writes the files in $list below $directory, with a hole for each block of zeros. @dump prints a file if it gets $source and its path.

@@ -1,7 +1,10 @@
 /*
  * Runs a program that reads the files of a private copy of a volume at /data (src/services/backups/restic/image.ts).
  *
- * Usage: openebs-mounter read FILE SECTOR-BYTES TYPE formatted|unformatted OWNER PROGRAM [ARGUMENT...]
+ * Usage: openebs-mounter read IMAGE PROGRAM [ARGUMENT...]
+ *        openebs-mounter read --each NAME IMAGE [NAME IMAGE]... -- PROGRAM [ARGUMENT...]
+ *
+ * IMAGE is FILE SECTOR-BYTES TYPE formatted|unformatted OWNER. With --each, each image is at /data/NAME.
  *
  * FILE is a path, or loop:NUMBER:NAME for the device that `openebs-mounter expose FILE NAME` has made in another job.
  *
@@ -18,6 +21,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <linux/capability.h>
 #include <linux/loop.h>
 #include <linux/major.h>
@@ -34,7 +38,7 @@
 #include "pool.h"
 #include "read.h"
 
-enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, PROGRAM_WORD };
+enum { FILE_WORD, SECTOR_WORD, TYPE_WORD, STATE_WORD, OWNER_WORD, IMAGE_WORDS };
 /* restic has no such exit code. */
 enum { CANNOT_MOUNT = 120 };
 enum { LOOP_CONTROL_MINOR = 237, TRIES = 100, PATH_BYTES = 64, MIN_SECTOR_BYTES = 512 };
@@ -126,24 +130,25 @@ static int is_blank(int file)
     return pread(file, head, sizeof head, 0) == sizeof head && memcmp(head, zeros, sizeof head) == 0;
 }
 
-static int mount_empty(const char *owner)
+static int mount_empty(const char *owner, const char *target)
 {
-    return mount("none", "/data", "tmpfs", MOUNT_FLAGS, owner) < 0 ? fail("make an empty directory") : 0;
+    return mount("none", target, "tmpfs", MOUNT_FLAGS, owner) < 0 ? fail("make an empty directory") : 0;
 }
 
 /* A link could lead to the secrets of this container. */
-static int expose_data(const char *owner)
+static int expose_data(const char *owner, const char *target)
 {
     struct stat found;
     if (lstat("/mnt/data", &found) < 0)
-        return errno == ENOENT ? mount_empty(owner) : fail("read its root directory");
+        return errno == ENOENT ? mount_empty(owner, target) : fail("read its root directory");
     errno = ENOTDIR;
-    if (!S_ISDIR(found.st_mode) || mount("/mnt/data", "/data", NULL, MS_BIND, NULL) < 0)
+    if (!S_ISDIR(found.st_mode) || mount("/mnt/data", target, NULL, MS_BIND, NULL) < 0)
         return fail("open its directory \"data\"");
     return 0;
 }
 
-static int mount_image(char **words)
+/* Each image covers the one before it at /mnt. */
+static int mount_image(char **words, const char *target)
 {
     char device[PATH_BYTES];
     const char *type = words[TYPE_WORD];
@@ -153,7 +158,7 @@ static int mount_image(char **words)
     if (file < 0)
         return fail("open its file");
     if (strcmp(words[STATE_WORD], "unformatted") == 0 && is_blank(file))
-        return mount_empty(words[OWNER_WORD]);
+        return mount_empty(words[OWNER_WORD], target);
     if (attach(file, atoi(words[SECTOR_WORD]), "openebs-backup", device) < 0)
         return -1;
     /* The origin may be mounted on this host, with the same UUID. */
@@ -161,7 +166,25 @@ static int mount_image(char **words)
     snprintf(options, sizeof options, "%s%s", strcmp(type, "xfs") == 0 ? "nouuid," : "", is_read_only ? "norecovery" : "");
     if (mount(device, "/mnt", type, MOUNT_FLAGS, options) < 0)
         return fail("mount its file system");
-    return expose_data(words[OWNER_WORD]);
+    return expose_data(words[OWNER_WORD], target);
+}
+
+/* Returns the number of words before the program, or -1. */
+static int mount_each(int count, char **words)
+{
+    if (mount("none", "/data", "tmpfs", MOUNT_FLAGS & ~MS_RDONLY, "mode=755") < 0)
+        return fail("make a directory for the images");
+    int at = 1;
+    for (; at + IMAGE_WORDS < count && strcmp(words[at], "--") != 0; at += 1 + IMAGE_WORDS) {
+        char target[PATH_MAX];
+        snprintf(target, sizeof target, "/data/%s", words[at]);
+        if (mkdir(target, 0700) < 0)
+            return fail("make a directory for an image");
+        if (mount_image(words + at + 1, target) < 0)
+            return -1;
+    }
+    errno = EINVAL;
+    return at + 1 < count && strcmp(words[at], "--") == 0 ? at + 1 : fail("find the program");
 }
 
 static int give_up_devices(void)
@@ -176,11 +199,16 @@ static int give_up_devices(void)
 
 int run_on_image(int count, char **words)
 {
-    if (count <= PROGRAM_WORD)
+    if (count <= IMAGE_WORDS)
         return 2;
-    if (mount_image(words) < 0 || give_up_devices() < 0)
+    int program = IMAGE_WORDS;
+    if (strcmp(words[0], "--each") == 0)
+        program = mount_each(count, words);
+    else if (mount_image(words, "/data") < 0)
+        program = -1;
+    if (program < 0 || give_up_devices() < 0)
         return CANNOT_MOUNT;
-    execvp(words[PROGRAM_WORD], words + PROGRAM_WORD);
+    execvp(words[program], words + program);
     fail("start the program");
     return CANNOT_MOUNT;
 }

@@ -2,13 +2,11 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../support/applications.js';
 import { addLocalRepository, backUp, type LocalRepository } from '../support/backups.js';
-import { LONG_WAIT_MS, sleep } from '../support/exec.js';
+import { LONG_WAIT_MS } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
 const ROUNDS = sized(3, 1);
-/** A night later, the plugin checks again which repository it has. */
-const NIGHT_MS = sized(31_000, 0);
 let host: LabHost;
 let repository: LocalRepository;
 
@@ -22,13 +20,22 @@ afterAll(async () => {
   report('backups');
 });
 
-/** Starts a project whose mounts are directories and single files in turn, and makes its first backup. */
-async function startWithMounts(name: string, count: number): Promise<Application> {
+/**
+ * Starts a project, and makes its first backup. Its mounts are directories and single files in turn, or
+ * openebs volumes. A converted directory is such a volume too.
+ */
+async function startWithMounts(name: string, count: number, kind = 'mounts'): Promise<Application> {
   const project = new Application(host, name);
   const mounts = Array.from({ length: count }, (_, index) => `mount${String(index)}`);
-  const app = idleService({ volumes: mounts.map((one) => `./${one}:/mounts/${one}`) });
-  const files = mounts.map((one, index) => [index % 2 === 0 ? `${one}/file` : one, one] as const);
-  await project.write({ 'compose.yaml': { services: { app } }, ...Object.fromEntries(files) });
+  const [paths, volumes] = kind === 'volumes' ? [[], mounts] : [mounts, []];
+  const sources = [...paths.map((one) => `./${one}`), ...volumes];
+  const app = idleService({ volumes: sources.map((one, index) => `${one}:/mounts/${String(index)}`) });
+  const files = paths.map((one, index) => [index % 2 === 0 ? `${one}/file` : one, one] as const);
+  const volume = { driver: 'openebs', driver_opts: { size: '32M' } };
+  await project.write({
+    'compose.yaml': { services: { app }, volumes: Object.fromEntries(volumes.map((one) => [one, volume])) },
+    ...Object.fromEntries(files),
+  });
   await project.run('docker compose up -d');
   expect((await backUp(host, `--project ${name}`)).backups.length).toBeGreaterThanOrEqual(count);
   return project;
@@ -43,27 +50,36 @@ async function measure(name: string): Promise<{ seconds: number; jobs: number }>
   return { seconds, jobs: starts.split('\n').filter((line) => line.includes('openebs-job-')).length };
 }
 
-test('measures a project with 40 small mounts beside one with a single mount', async () => {
-  const projects = { one: await startWithMounts('one', 1), many: await startWithMounts('many', 40) };
-  const rounds = [];
-  for (let round = 0; round < ROUNDS; round += 1) {
-    for (const project of Object.values(projects))
-      await project.run('find mount* -type f | while read file; do date +%N >>$file; done');
-    rounds.push({ one: await measure('one'), many: await measure('many') });
-  }
-  const oneSeconds = median(rounds.map(({ one }) => one.seconds));
-  atMost('backup of a project with 40 small mounts', median(rounds.map(({ many }) => many.seconds)), {
-    unit: 's',
-    goal: 2 * oneSeconds,
-    yardstick: `twice that with one mount (${oneSeconds.toFixed(1)} s)`,
-  });
-  atMost('backup of a project with 40 small mounts: jobs', median(rounds.map(({ many }) => many.jobs)), {
-    unit: '',
-    goal: median(rounds.map(({ one }) => one.jobs)),
-    yardstick: 'as with one mount',
-  });
-  for (const project of Object.values(projects)) await project.run('docker compose stop');
-});
+const CHANGE = 'for one in /mounts/*; do [ -d $one ] && one=$one/file; cat /proc/uptime >>$one; done';
+
+test.each(['mounts', 'volumes'] as const)(
+  'measures a project with 40 small %s beside one with one',
+  async (kind) => {
+    const [one, many] = [`one-${kind}`, `many-${kind}`];
+    const projects = [await startWithMounts(one, 1, kind), await startWithMounts(many, 40, kind)];
+    const rounds = [];
+    for (let round = 0; round < ROUNDS; round += 1) {
+      for (const project of projects) await project.inside('app', CHANGE);
+      rounds.push({ ofOne: await measure(one), ofMany: await measure(many) });
+    }
+    const oneSeconds = median(rounds.map(({ ofOne }) => ofOne.seconds));
+    atMost(`backup of a project with 40 small ${kind}`, median(rounds.map(({ ofMany }) => ofMany.seconds)), {
+      unit: 's',
+      goal: 2 * oneSeconds,
+      yardstick: `twice that with one (${oneSeconds.toFixed(1)} s)`,
+    });
+    atMost(
+      `backup of a project with 40 small ${kind}: jobs`,
+      median(rounds.map(({ ofMany }) => ofMany.jobs)),
+      {
+        unit: '',
+        goal: median(rounds.map(({ ofOne }) => ofOne.jobs)),
+        yardstick: 'as with one',
+      },
+    );
+    for (const project of projects) await project.run('docker compose stop');
+  },
+);
 
 test('measures a backup without changes beside plain restic', async () => {
   const project = await startWithMounts('library', 1);
@@ -76,7 +92,6 @@ test('measures a backup without changes beside plain restic', async () => {
   await backUp(host, '--project library');
   const rounds = [];
   for (let round = 0; round < ROUNDS; round += 1) {
-    await sleep(NIGHT_MS);
     rounds.push({ ...(await measure('library')), plainSeconds: (await timedMs(plain)) / 1000 });
   }
   const plainSeconds = median(rounds.map((one) => one.plainSeconds));

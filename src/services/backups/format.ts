@@ -10,9 +10,12 @@
  *   in `/data`, and `/openebs/directory.json` says where they were.
  * - Small directories of one run can share a snapshot with the host `directories-PROJECT`. Each is in
  *   `/data/NAME` and `/openebs/NAME`, and has a tag `part=NAME/PERIODS/SEQUENCE/FILES/BYTES`.
+ * - So can many small volumes, with the host `volumes-PROJECT`. Each also has a tag
+ *   `origin=NAME/LINEAGE/SOURCE`.
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
  *   has the password can add one, so it never keeps a user from a backup.
+ * - The backup of a volume has lost its files if it is far smaller than its tag `former-bytes=N` says.
  * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
  * - `setup` in a description has the other repositories and the notifications, with their secrets.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
@@ -21,6 +24,7 @@ import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
 import { AppError } from '../../errors.js';
 import { periods as allPeriods } from '../../lib/time-schedule.js';
+import { allSharpDrops, isLargeLoss } from '../../lib/sharp-drops.js';
 import { Format } from '../../lib/formats/format.js';
 import {
   definitionShape,
@@ -194,7 +198,9 @@ export const identityShape = z.object({
   emptied: tagValue.optional(),
   /** The values of further tags `emptied`, if one is too short. */
   moreEmptied: z.array(tagValue).max(MAX_EMPTIED_TAGS).optional(),
-  /** Only for the files of a project: it has several repositories, which get their backups at about the same time. */
+  /** Only for a volume without the files of a project: the size of its last backup that has its files. */
+  formerBytes: z.int().optional(),
+  /** Only for the files of a project: it has several repositories, which get their backups side by side. */
   isOneOfSeveral: z.literal(true).optional(),
 });
 /** Says what a backup contains, and why it was made. */
@@ -223,6 +229,8 @@ const HOST_PREFIXES = new Map([
 const FAILED_RUN_TAG = 'failed-run';
 const SEVERAL_TAG = 'several-repositories';
 const MAX_IDS_IN_TAG = 28;
+/** A program that finds its directory empty writes a few files of its own. */
+const EMPTY_SHARE = 0.1;
 
 /**
  * False for a backup that has only its description: that of an empty volume, or of a project whose files were
@@ -256,14 +264,24 @@ export function emptiedTagsOf(backups: readonly Backup[]): Pick<BackupIdentity, 
   return { emptied, ...(more.length > 0 && { moreEmptied: more.slice(0, MAX_EMPTIED_TAGS) }) };
 }
 
-/** Returns the backups that the files of their run name in the tag `emptied`. */
+export function hasLostFiles(fromBytes: number, backup: Backup): boolean {
+  const toBytes = dataBytesOf(backup);
+  const isSharp = allSharpDrops([fromBytes, toBytes], (bytes) => bytes).length > 0;
+  return isSharp && isLargeLoss({ fromBytes, toBytes }) && toBytes <= fromBytes * EMPTY_SHARE;
+}
+
+/** Returns the backups that have lost their files, by their own tags or by those of their project. */
 export function emptiedAmong(all: readonly Backup[]): Set<Backup> {
   const named = new Set(
     all.flatMap(({ emptied, moreEmptied = [], run }) =>
       (emptied ? [emptied, ...moreEmptied].flatMap((ids) => ids.split('+')) : []).map((id) => `${run} ${id}`),
     ),
   );
-  return new Set(all.filter(({ id, run }) => named.has(`${run} ${id.slice(0, 8)}`)));
+  const isEmptied = (one: Backup) =>
+    one.formerBytes === undefined
+      ? named.has(`${one.run} ${one.id.slice(0, 8)}`)
+      : hasLostFiles(one.formerBytes, one);
+  return new Set(all.filter(isEmptied));
 }
 
 /** Sorts the oldest backup first. */
@@ -302,6 +320,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
     health: identity.health,
     'rolled-back': identity.rolledBack,
     emptied: identity.emptied,
+    'former-bytes': identity.formerBytes,
   };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
@@ -325,6 +344,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   const takenAt = timeShape.safeParse(valueOf('taken')).data;
   const health = healthShape.safeParse(valueOf('health')).data;
   const rolledBack = valueOf('rolled-back');
+  const formerBytes = z.int().safeParse(Number(valueOf('former-bytes'))).data;
   const [emptied, ...moreEmptied] = tags.flatMap((tag) => /^emptied=(.*)/.exec(tag)?.[1] ?? []);
   const parsed = identityShape.safeParse({
     type,
@@ -344,6 +364,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(health && { health }),
     ...(rolledBack && { rolledBack }),
     ...(emptied && { emptied }),
+    ...(formerBytes !== undefined && { formerBytes }),
     ...(moreEmptied.length > 0 && { moreEmptied }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
     ...(tags.includes(SEVERAL_TAG) && { isOneOfSeveral: true }),

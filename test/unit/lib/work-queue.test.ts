@@ -101,6 +101,13 @@ it('runs only so many keys at once, in their order', async () => {
   expect(runs).toEqual(['a@0', 'b@0', 'a@10', 'c@10', 'd@20']);
 });
 
+it('lets a key wait only for those in its lane', async () => {
+  const queue = start(taking(10), { concurrency: 1, laneOf: (key) => key[0] });
+  for (const key of ['a1', 'a2', 'b1', 'b2', 'a3']) queue.add(key);
+  await pass(100);
+  expect(runs).toEqual(['a1@0', 'b1@0', 'a2@10', 'b2@10', 'a3@20']);
+});
+
 it('gives the slot of a slow run to the next key, but never to the same one', async () => {
   const queue = start(taking(100), { concurrency: 1, slotMs: 30 });
   for (const key of ['a', 'a', 'b', 'c']) queue.add(key);

@@ -15,7 +15,6 @@ import { LEFTOVERS } from '../../../dataplane/user-files/large-trees.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { describePlace, jobMountOf, type Project, rejectChangedPaths } from '../../projects/front.js';
 import {
-  type Backup,
   type BackupIdentity,
   DATA_PATH,
   DIRECTORY_FILE,
@@ -23,10 +22,11 @@ import {
   directoryFormat,
 } from '../format.js';
 import { parseLocation } from '../restic/location.js';
-import type { OnProgress, Repository, SharedRequest } from '../restic/restic.js';
+import type { Repository } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
 import { findLabeledAmong, type Labeled } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
+import type { Opener, Part } from './sharing.js';
 
 /** A place that has backups of its own. */
 export type DirectoryPlace = SavedPlace & { readonly backup: string };
@@ -75,14 +75,11 @@ export async function findHold(
   };
 }
 
-type Part = SharedRequest['parts'][number];
-
 const MAX_SHARING_BYTES = 256 * 2 ** 20;
 const MAX_SHARING_FILES = 10_000;
 
 /** Asks for the backup of one place. */
 export interface DirectoryUpload {
-  readonly repository: Repository;
   readonly identity: BackupIdentity;
   readonly place: DirectoryPlace;
   readonly project: Project;
@@ -90,28 +87,11 @@ export interface DirectoryUpload {
   readonly places: readonly SavedPlace[];
   /** `ownPathsOf`, which the places of one snapshot ask only once. */
   readonly findOwnPaths: () => Promise<string[]>;
-  readonly onProgress: OnProgress;
 }
 
-/** @throws `not_found` if the place is gone; UntrustedLinkError; RepositoryError */
-export function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: DirectoryUpload): Promise<Backup> {
-  const { onProgress, repository } = upload;
-  return withPart(ctx, deps, upload, (part) => deps.restic.backup(ctx, repository, { ...part, onProgress }));
-}
-
-/** Like `uploadDirectory` for each, into one snapshot of restic. If one fails, none is saved. */
-export function uploadTogether(
-  ctx: Ctx,
-  deps: BackupDeps,
-  uploads: readonly DirectoryUpload[],
-): Promise<Backup[]> {
-  const open = (parts: readonly Part[], { onProgress, repository }: DirectoryUpload): Promise<Backup[]> => {
-    const next = uploads[parts.length];
-    return next
-      ? withPart(ctx, deps, next, (part) => open([...parts, part], next))
-      : deps.restic.backupTogether(ctx, repository, { parts, onProgress });
-  };
-  return uploads[0] ? open([], uploads[0]) : Promise.resolve([]);
+/** The opener throws `not_found` if the place is gone, or an UntrustedLinkError. */
+export function directoryOpener(deps: BackupDeps, upload: DirectoryUpload): Opener {
+  return (ctx, use) => withPart(ctx, deps, upload, (part) => use(ctx, part));
 }
 
 /** True if the start of restic would take longer than reading the place. */

@@ -1,62 +1,106 @@
 /**
- * Finds the volumes and directories of a project that have lost their files since an earlier backup. Such a
- * backup succeeds, because a user may have emptied the place. But a restore passes it over (../defects.ts),
- * and `status` reports it, until the user says that nothing is missing.
+ * Finds the volumes and directories that have lost their files since an earlier backup. Such a backup
+ * succeeds, because a user may have emptied the place. But a restore passes it over (../defects.ts), and
+ * `status` reports it, until the user says that nothing is missing.
+ *
+ * The files of a project come last in its run, and name the losses. Without them, each volume has a tag with
+ * its former size.
  */
 import type { Ctx } from '../../../context.js';
-import { allSharpDrops, type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
+import type { Decline } from '../../../lib/sharp-drops.js';
 import { roundSize } from '../../../lib/size.js';
-import type { Project } from '../../projects/front.js';
+import { type Project, type ProjectRecord, volumesOf } from '../../projects/front.js';
 import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { isRolledBack } from '../defects.js';
-import { type Backup, dataBytesOf, emptiedAmong } from '../format.js';
-import { changeSummary, knownSummary, type ProjectBackupSummary } from '../projects/summaries.js';
-import type { Repository } from '../restic/restic.js';
+import { type Backup, type BackupIdentity, dataBytesOf, emptiedAmong, hasLostFiles } from '../format.js';
+import { changeSummary, knownSummary } from '../projects/summaries.js';
+import { wordsFor } from '../subject.js';
 import { summaryOf } from '../volume-fields.js';
+import type { RunState } from './run-state.js';
 
 export type Loss = Pick<Decline<Backup>, 'after' | 'before'>;
 
-/** A program that finds its directory empty writes a few files of its own. */
-const EMPTY_SHARE = 0.1;
+type PlaceKey = Pick<BackupIdentity, 'lineage' | 'name' | 'type'>;
+type Owner = Pick<ProjectRecord, 'id' | 'name' | 'node' | 'protection' | 'rolledBack'>;
 
-/**
- * Returns the losses among the backups of a run, and records them for `status`.
- * @param all the backups in the repository, at least those of earlier runs
- */
-export async function reportEmptied(
-  ctx: Ctx,
-  deps: BackupDeps,
-  { definition, state }: Project,
-  repository: Repository,
-  parts: readonly Backup[],
-  all: readonly Backup[],
-): Promise<Loss[]> {
-  if (parts.length === 0) return [];
-  const key = { id: state.id, name: definition.project, node: deps.node };
-  const summary = knownSummary(deps.summaries, key);
-  const emptied = emptiedAmong(all);
+export class Losses {
+  readonly #run: RunState;
+  readonly #project: Owner | undefined;
+  readonly #earlier: readonly Backup[];
+  readonly #emptied: ReadonlySet<Backup>;
 
-  const losses: Loss[] = [];
-  for (const after of parts) {
-    const earlier = all.filter((one) => isOfSamePlace(one, after) && one.run !== after.run);
-    const relevant = earlier.filter(({ time }) => !isRolledBack(time, state.rolledBack));
-    const index = relevant.findLastIndex((one) => !emptied.has(one));
-    const [before, firstEmptied] = [relevant[index], relevant[index + 1]];
-    if (!before || !hasLostFiles(before, after) || isReleased(deps, summary, after, firstEmptied)) continue;
-    losses.push({ before, after });
-    // Releases count by the sequence numbers in the first repository, which reports the loss too.
-    if (furtherRepositoriesOf(state).includes(repository.name)) continue;
-    // The schedule of a volume reports its drops itself.
-    if (after.type === 'volume' && after.kind === 'schedule') continue;
-    const sequence = after.sequence ?? Math.max(0, ...earlier.map((one) => one.sequence ?? 0)) + 1;
-    const drop = { name: after.name, text: describeLoss({ before, after }), sequence, isLarge: true };
-    await changeSummary(ctx, deps, key, ({ drops = [], ...now }) => {
-      const isKnown = drops.some(({ isLarge, name }) => name === drop.name && isLarge);
-      return { ...now, drops: isKnown ? drops : [...drops.filter(({ name }) => name !== drop.name), drop] };
+  /**
+   * @param project null if the run saves no files of a project
+   * @param all the backups in the repository, at least those of earlier runs
+   */
+  constructor(run: RunState, project: Project | null, all: readonly Backup[]) {
+    this.#run = run;
+    this.#project = project
+      ? { ...project.state, name: project.definition.project, node: run.deps.node }
+      : undefined;
+    const isAllowed = run.operation.parameters.allowsMissingFiles === true;
+    this.#earlier = isAllowed ? [] : all.filter((one) => one.run !== run.id);
+    this.#emptied = emptiedAmong(all);
+  }
+
+  /** Returns the last backup of a place that has its files, unless the user has released it. */
+  formerOf(place: PlaceKey): Backup | undefined {
+    const { deps } = this.#run;
+    const owner = this.#project ?? deps.projects.owners().find((one) => volumesOf(one).includes(place.name));
+    const relevant = this.#earlierOf(place).filter(({ time }) => !isRolledBack(time, owner?.rolledBack));
+    const index = relevant.findLastIndex((one) => !this.#emptied.has(one));
+    return isReleased(deps, owner, place, relevant[index + 1]) ? undefined : relevant[index];
+  }
+
+  /** Tells the user and `status` about the losses among the backups of the run, and returns these backups. */
+  async report(ctx: Ctx, parts: readonly Backup[]): Promise<Backup[]> {
+    const losses = parts.flatMap((after): Loss | [] => {
+      const before = this.formerOf(after);
+      return before && hasLostFiles(dataBytesOf(before), after) ? { before, after } : [];
+    });
+    for (const loss of losses) {
+      // Releases count by the sequence numbers in the first repository, which reports the loss too.
+      const { repository } = this.#run.operation.parameters;
+      if (!furtherRepositoriesOf(this.#project ?? {}).includes(repository)) await this.#record(ctx, loss);
+      const subject = this.#project
+        ? { type: 'project' as const, name: this.#project.name }
+        : { type: 'volume' as const, name: loss.after.name };
+      const release = `docker openebs backup release ${wordsFor(subject).join(' ')}`;
+      await this.#run.note(ctx, [
+        `${describeLoss(loss)}, and a restore takes that. If nothing is missing: ${release}`,
+      ]);
+    }
+    return losses.map(({ after }) => after);
+  }
+
+  async #record(ctx: Ctx, { after, before }: Loss): Promise<void> {
+    const { deps, operation } = this.#run;
+    const { name, source: id = '' } = after;
+    const sequence =
+      after.sequence ?? Math.max(0, ...this.#earlierOf(after).map((one) => one.sequence ?? 0)) + 1;
+    // The schedule of a volume goes on with its record.
+    if (this.#project === undefined || (after.type === 'volume' && after.kind === 'schedule')) {
+      const repository = await deps.repositories.get(ctx, operation.parameters.repository);
+      const drop = { before, after: { ...after, sequence }, copies: [before] };
+      return deps.reports.lossFound(ctx, { id, name }, repository, drop);
+    }
+    const drop = { name, text: describeLoss({ before, after }), sequence, isLarge: true };
+    await changeSummary(ctx, deps, this.#project, ({ drops = [], ...now }) => {
+      const isKnown = drops.some((one) => one.name === name && one.isLarge);
+      return { ...now, drops: isKnown ? drops : [...drops.filter((one) => one.name !== name), drop] };
     });
   }
-  return losses;
+
+  #earlierOf(place: PlaceKey): Backup[] {
+    return this.#earlier.filter((one) => isOfPlace(one, place));
+  }
+}
+
+/** True if the newest backup of a place has lost its files. Only a backup by hand may have them. */
+export function isStillEmptied(all: readonly Backup[], place: PlaceKey): boolean {
+  const newest = all.findLast((one) => isOfPlace(one, place));
+  return newest !== undefined && emptiedAmong(all.filter(({ run }) => run === newest.run)).has(newest);
 }
 
 export function describeLoss({ after, before }: Loss): string {
@@ -64,28 +108,23 @@ export function describeLoss({ after, before }: Loss): string {
   return `${after.name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
 }
 
-function isOfSamePlace(one: Backup, other: Backup): boolean {
-  return one.type === other.type && one.name === other.name && one.lineage === other.lineage;
-}
-
-function hasLostFiles(before: Backup, after: Backup): boolean {
-  const [fromBytes, toBytes] = [dataBytesOf(before), dataBytesOf(after)];
-  const isSharp = allSharpDrops([before, after], dataBytesOf).length > 0;
-  return isSharp && isLargeLoss({ fromBytes, toBytes }) && toBytes <= fromBytes * EMPTY_SHARE;
+function isOfPlace(one: Backup, { lineage, name, type }: PlaceKey): boolean {
+  return one.type === type && one.name === name && one.lineage === lineage;
 }
 
 /** A release counts for the loss that the user has seen by then, or with `--always` for each one. */
 function isReleased(
-  { records }: BackupDeps,
-  ofProject: ProjectBackupSummary,
-  { name, type }: Backup,
+  { records, summaries }: BackupDeps,
+  owner: Owner | undefined,
+  { name, type }: PlaceKey,
   firstEmptied: Backup | undefined,
 ): boolean {
   const volume = type === 'volume' ? records.readableVolume(name) : null;
   const ofVolume = volume ? summaryOf(volume) : {};
-  if (ofVolume.releasedDrops === 'all' || ofProject.releasedDrops?.[name] === Number.MAX_SAFE_INTEGER)
+  const ofProject = owner && knownSummary(summaries, owner);
+  if (ofVolume.releasedDrops === 'all' || ofProject?.releasedDrops?.[name] === Number.MAX_SAFE_INTEGER)
     return true;
-  return [ofProject, ofVolume].some(
-    ({ releasedAt = '' }) => Date.parse(releasedAt) >= Date.parse(firstEmptied?.time ?? ''),
+  return [ofProject?.releasedAt, ofVolume.releasedAt].some(
+    (releasedAt = '') => Date.parse(releasedAt) >= Date.parse(firstEmptied?.time ?? ''),
   );
 }

@@ -12,8 +12,8 @@ import { changeSummary, knownSummary } from '../projects/summaries.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { backupPlanOf, furtherRepositoriesOf, projectPlanOf } from '../backup-plan.js';
-import { type Backup, emptiedAmong } from '../format.js';
-import { describeLoss } from './emptied.js';
+import type { Backup } from '../format.js';
+import { describeLoss, isStillEmptied } from './emptied.js';
 import { forgetExpired } from '../repositories/append-only.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
@@ -185,7 +185,9 @@ async function removeExpired(
   if (!all.some((backup) => backup.run === run.id)) return false;
   for (const one of await scheduledVolumes(ctx, deps, running, repository)) {
     const key = { id: one.source, name: one.name };
-    if (run.isInRecordOf(key)) await deps.reports.dropsFound(ctx, key, repository, dropsOf(all, one));
+    const drops = dropsOf(all, one);
+    if (run.isInRecordOf(key) && (drops.length > 0 || !isStillEmptied(all, one)))
+      await deps.reports.dropsFound(ctx, key, repository, drops);
   }
   const project = await scheduledProject(ctx, deps, running);
   if (project && !furtherRepositoriesOf(project).includes(repository.name))
@@ -244,16 +246,12 @@ async function reportDrops(
   const isLarge = ({ after, before }: Decline<Backup>) =>
     isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
   const known = knownSummary(deps.summaries, project).drops ?? [];
-  const emptied = emptiedAmong(all);
   const drops = seriesOfDirectories(deps, project, repository).flatMap((series) => {
-    const { lineage, name } = series;
+    const { name } = series;
     const found = dropsOf(all, series);
     const last = found.at(-1);
-    if (last === undefined) {
-      // Only a backup by hand may have its files.
-      const newest = all.findLast((one) => one.name === name && one.lineage === lineage);
-      return newest && emptied.has(newest) ? known.filter((drop) => drop.name === name) : [];
-    }
+    if (last === undefined)
+      return isStillEmptied(all, series) ? known.filter((drop) => drop.name === name) : [];
     const shown = found.findLast(isLarge) ?? last;
     return { name, text: describeLoss(shown), sequence: last.after.sequence ?? 0, isLarge: isLarge(shown) };
   });

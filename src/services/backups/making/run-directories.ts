@@ -5,28 +5,24 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import { describePlace, isBackedUpInPlace, type Project } from '../../projects/front.js';
 import type { Backup } from '../format.js';
-import { hasProblem } from '../restic/restic.js';
-import { MAX_PARTS } from '../restic/shared-snapshots.js';
 import {
   directoriesOf,
+  directoryOpener,
   type DirectoryPlace,
-  type DirectoryUpload,
   findHold,
   mayShareSnapshot,
   ownPathsOf,
-  uploadDirectory,
-  uploadTogether,
 } from './directories.js';
 import { runCommand, runPostCommands } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
 import type { RunState } from './run-state.js';
+import { groupsOf, mayBeCausedByPlace, saveGroup } from './sharing.js';
 import { inTurn } from './turns.js';
 
 /** Returns null for a directory that needs no backup now. */
 export type PositionOf = (directory: string) => SeriesPosition | null;
 
-/** With fewer, each keeps a snapshot of its own, which is easier to restore with plain restic. */
 const MIN_SHARING = 3;
 
 /** A directory that fails does not keep the others from their backups. */
@@ -42,7 +38,8 @@ export async function uploadDirectories(
   const currentHold = () => findHold(ctx, run.deps, read.description.name, due);
   const uploaded: Backup[] = [];
   const upload = async (places: readonly DirectoryPlace[]) => {
-    for (const group of groupsOf(inspected, places))
+    const small = places.filter((place) => mayShareSnapshot(inspected, place));
+    for (const group of groupsOf(places, small, MIN_SHARING))
       uploaded.push(...(await uploadGroup(ctx, run, { ...read, inspected }, group, positionOf)));
   };
   let { places: held } = await inTurn(ctx, run, currentHold);
@@ -63,14 +60,6 @@ export async function uploadDirectories(
   return uploaded;
 }
 
-/** Returns the places of each snapshot of restic. */
-function groupsOf(project: Project, places: readonly DirectoryPlace[]): DirectoryPlace[][] {
-  const small = places.filter((place) => mayShareSnapshot(project, place));
-  const sharing = small.length < MIN_SHARING ? [] : small;
-  const shared = Map.groupBy(sharing, (_, index) => Math.floor(index / MAX_PARTS));
-  return [...shared.values(), ...places.filter((one) => !sharing.includes(one)).map((one) => [one])];
-}
-
 async function uploadGroup(
   ctx: Ctx,
   run: RunState,
@@ -89,24 +78,13 @@ async function uploadGroup(
     const common = { lineage, source, run: run.id, kind: run.kind, upload: await run.openUpload.begin() };
     let ownPaths: Promise<string[]> | undefined;
     const findOwnPaths = () => (ownPaths ??= ownPathsOf(ctx, run.deps, repository));
-    const uploads = group.map((place): DirectoryUpload => {
+    const places = description.places ?? [];
+    const openers = group.map((place) => {
       const own = { type: 'directory', name: place.backup, ...positionOf?.(place.backup) } as const;
       const identity = { ...common, ...own, project: description.name, health };
-      return {
-        repository,
-        identity,
-        place,
-        project,
-        places: description.places ?? [],
-        findOwnPaths,
-        onProgress,
-      };
+      return directoryOpener(run.deps, { identity, place, project, places, findOwnPaths });
     });
-    const [only, ...others] = uploads;
-    const backups =
-      only && others.length === 0
-        ? [await uploadDirectory(ctx, run.deps, only)]
-        : await uploadTogether(ctx, run.deps, uploads);
+    const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress);
     await run.openUpload.end();
     await failPoint('after directory upload');
     return backups;
@@ -114,14 +92,10 @@ async function uploadGroup(
     ctx.signal.throwIfAborted();
     if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
     await run.openUpload.end();
-    if (
-      group.length === 1 ||
-      hasProblem(reason, 'unreachable', 'locked', 'full', 'missing', 'wrong password')
-    ) {
+    if (group.length === 1 || !mayBeCausedByPlace(reason)) {
       await run.addFailures(ctx, [`not ${what}: ${AppError.from(reason).message}`]);
       return [];
     }
-    // One place may be the cause.
     const backups: Backup[] = [];
     for (const place of group) backups.push(...(await uploadGroup(ctx, run, read, [place], positionOf)));
     return backups;

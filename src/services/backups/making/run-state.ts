@@ -5,7 +5,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isProjectName } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
-import type { BackupIdentity } from '../format.js';
+import type { Backup, BackupIdentity } from '../format.js';
 import { changeResult, type RepositoryResult } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';
 import { senderOf } from './due.js';
@@ -60,6 +60,9 @@ export const backupCheckpoint = z.object({
 });
 export type BackupCheckpoint = z.infer<typeof backupCheckpoint>;
 export type RunningBackup = RunningOperation<BackupParameters, BackupCheckpoint>;
+
+/** The backups of earlier runs, which a run lists beside its other work. */
+export type Listing = Promise<readonly Backup[]>;
 
 const MAX_NOTES = 20;
 

@@ -12,24 +12,40 @@ import type { Ctx } from '../../../context.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
+import { few, plain } from '../../../lib/text.js';
 import { keyOf, requireVolume } from '../../../volumes/lookup.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isProjectName } from '../../projects/front.js';
 import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/front.js';
 import { lineageOf } from '../backup-plan.js';
-import type { Backup, BackupIdentity } from '../format.js';
+import { type Backup, type BackupIdentity, dataBytesOf } from '../format.js';
+import { sharedPrefixOf } from '../restic/shared-snapshots.js';
 import { isComplete } from './due.js';
+import { Losses } from './emptied.js';
 import { prepareContainers, resumeContainers, usingHostsOf } from './labeled-containers.js';
+import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
-import type { RunState } from './run-state.js';
+import type { Listing, RunState } from './run-state.js';
+import { groupsOf, mayBeCausedByPlace } from './sharing.js';
 import { inTurn } from './turns.js';
-import { findDockerFacts, uploadCopy } from './upload.js';
+import { allocatedBytesOf, findDockerFacts, type Upload, uploadCopy, uploadHere } from './upload.js';
 
 export interface RunVolume {
   readonly key: VolumeKey;
   /** Only for a scheduled backup. */
   readonly position?: SeriesPosition;
 }
+
+/** The copy of a volume in the snapshot of a run. */
+interface Copy extends PlacedCopy {
+  readonly volume: VolumeRecord;
+  readonly tags: SeriesPosition & Pick<BackupIdentity, 'formerBytes' | 'health' | 'takenAt'>;
+}
+
+/** The volumes of a usual project keep their own snapshots. */
+const MIN_SHARING = 8;
+/** The space that a volume takes in its pool includes the journal and the tables of its file system. */
+const MAX_SHARING_BYTES = 512 * 2 ** 20;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
@@ -41,7 +57,8 @@ export async function uploadVolumes(
   ctx: Ctx,
   run: RunState,
   volumes: readonly RunVolume[],
-  health: BackupIdentity['health'],
+  project: ReadProject | null,
+  earlier: Listing,
 ): Promise<[string, Backup[]]> {
   await using stack = new AsyncDisposableStack();
   const { records, snapshot } = await inTurn(ctx, run, async () => {
@@ -51,15 +68,27 @@ export async function uploadVolumes(
     await releaseVolumes(ctx, run);
     return { records: complete, snapshot: taken };
   });
+  const { signal, takenAt } = snapshot;
+  const losses = project?.inspected ? null : new Losses(run, null, await earlier);
+  const copies = snapshot.copies.flatMap((copy, index): Copy | [] => {
+    const volume = records[index];
+    if (volume === undefined) return [];
+    const former = losses?.formerOf(placeOf(volume));
+    const tags = {
+      ...volumes[index]?.position,
+      takenAt,
+      ...(project && { health: project.health }),
+      ...(former && { formerBytes: dataBytesOf(former) }),
+    };
+    return { ...copy, volume, tags };
+  });
+  if (!project?.inspected) for (const volume of records) await noteInnerDisks(ctx, run, volume);
+
+  const small = project?.inspected ? await findSmall(run, copies, earlier) : [];
   const uploaded: Backup[] = [];
-  for (const [index, copy] of snapshot.copies.entries()) {
-    const [volume, position] = [records[index], volumes[index]?.position];
-    const tags = { ...position, takenAt: snapshot.takenAt, ...(health && { health }) };
-    if (volume)
-      uploaded.push(await uploadVolume({ ...ctx, signal: snapshot.signal }, run, copy, volume, tags));
-    await failPoint('after volume upload');
-  }
-  return [snapshot.takenAt, uploaded];
+  for (const group of groupsOf(copies, small, MIN_SHARING))
+    uploaded.push(...(await uploadGroup({ ...ctx, signal }, run, group)));
+  return [takenAt, records.flatMap(({ id }) => uploaded.filter(({ source }) => source === id))];
 }
 
 async function fetchComplete(ctx: Ctx, run: RunState, key: VolumeKey): Promise<VolumeRecord> {
@@ -96,44 +125,89 @@ async function takeSnapshot(
   });
 }
 
-async function uploadVolume(
-  ctx: Ctx,
-  run: RunState,
-  copy: PlacedCopy,
-  volume: VolumeRecord,
-  tags: SeriesPosition & Pick<BackupIdentity, 'health' | 'takenAt'>,
-): Promise<Backup> {
-  const { name } = volume;
-  const { parameters } = run.operation;
+/** Returns the backups in the order of the copies. */
+async function uploadGroup(ctx: Ctx, run: RunState, group: readonly Copy[]): Promise<Backup[]> {
+  const { repository } = run.operation.parameters;
+  const what = few(group.map(({ volume }) => volume.name));
+  const onProgress = (doneBytes: number, totalBytes: number) => {
+    if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
+  };
   try {
-    const docker = await findDockerFacts(ctx, run.deps, volume);
-    const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? tags.project ?? ''].find(
-      isProjectName,
-    );
-    const identity = {
-      type: 'volume',
-      name,
-      lineage: lineageOf(volume),
-      source: volume.id,
-      run: run.id,
-      upload: await run.openUpload.begin(),
-      kind: run.kind,
-      ...tags,
-      project,
-      ...run.failureMark,
-    } as const;
-    const upload = { ...copy, repository: parameters.repository, identity, docker };
-    const backup = await uploadCopy(ctx, run.deps, upload, (doneBytes, totalBytes) => {
-      if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${name}`);
-    });
+    const upload = await run.openUpload.begin();
+    const described = await Promise.all(group.map((copy) => describeCopy(ctx, run, copy, upload)));
+    const [only] = described;
+    const backups =
+      only && group.length === 1
+        ? [await uploadCopy(ctx, run.deps, only, onProgress)]
+        : await uploadHere(
+            ctx,
+            run.deps,
+            repository,
+            described.map(({ docker, identity, key }) => ({ ...key, docker, identity })),
+            onProgress,
+          );
     await run.openUpload.end();
-    return backup;
+    await failPoint('after volume upload');
+    return backups;
   } catch (reason) {
     // If the snapshot was lost, the abort reason is the better error.
     ctx.signal.throwIfAborted();
     if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await run.openUpload.end();
-    throw reason;
+    if (group.length === 1 || !mayBeCausedByPlace(reason)) throw reason;
+    const backups: Backup[] = [];
+    for (const copy of group) backups.push(...(await uploadGroup(ctx, run, [copy])));
+    return backups;
   }
+}
+
+async function describeCopy(
+  ctx: Ctx,
+  run: RunState,
+  { key, node, tags, volume }: Copy,
+  upload: string,
+): Promise<PlacedCopy & Upload> {
+  const { project: ofRun, repository } = run.operation.parameters;
+  const docker = await findDockerFacts(ctx, run.deps, volume);
+  const project = [ofRun ?? docker.labels[PROJECT_LABEL] ?? tags.project ?? ''].find(isProjectName);
+  const identity = {
+    ...placeOf(volume),
+    source: volume.id,
+    run: run.id,
+    upload,
+    kind: run.kind,
+    ...tags,
+    project,
+    ...run.failureMark,
+  };
+  return { key, node, repository, identity, docker };
+}
+
+function placeOf(volume: VolumeRecord): Pick<BackupIdentity, 'lineage' | 'name' | 'type'> {
+  return { type: 'volume', name: volume.name, lineage: lineageOf(volume) };
+}
+
+/**
+ * Returns the copies that may share a snapshot. A volume that has one of its own in this repository never
+ * does: `restic restore latest --host VOLUME` would then take an outdated backup without an error.
+ */
+async function findSmall({ deps }: RunState, copies: readonly Copy[], earlier: Listing): Promise<Copy[]> {
+  if (copies.length < MIN_SHARING) return [];
+  const own = (await earlier).filter(({ id, type }) => type === 'volume' && sharedPrefixOf(id) === null);
+  const names = new Set(own.map(({ name }) => name));
+  const small: Copy[] = [];
+  for (const copy of copies.filter(({ node, volume }) => node === deps.node && !names.has(volume.name)))
+    if (((await allocatedBytesOf(deps, copy.volume)) ?? Infinity) <= MAX_SHARING_BYTES) small.push(copy);
+  return small;
+}
+
+/** The run of a project reports them as its gaps. */
+async function noteInnerDisks(ctx: Ctx, run: RunState, { name }: VolumeRecord): Promise<void> {
+  const disks = await run.deps.pathMounts.disksIn(name);
+  const reason = `it is another disk, which is mounted inside of volume ${name}`;
+  await run.note(
+    ctx,
+    disks.map(({ mountpoint }) => `gap: no backup has ${plain(mountpoint)}, because ${reason}`),
+  );
 }
 
 /** Restarts the stopped containers, runs their post-backup commands, and releases the volumes. */

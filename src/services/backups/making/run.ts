@@ -11,13 +11,13 @@ import { AppError, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { repositoryNamesOf } from '../backup-plan.js';
 import { type Backup, emptiedTagsOf, formatSpans } from '../format.js';
-import type { Repository } from '../restic/restic.js';
+import { hasProblem } from '../restic/restic.js';
 import { describeSetup } from '../restore/setup.js';
 import type { VolumeBackup } from '../watch/reports.js';
-import { describeLoss, reportEmptied } from './emptied.js';
+import { Losses } from './emptied.js';
 import { type ReadProject, readProject } from './projects.js';
 import { type PositionOf, releaseDirectories, uploadDirectories } from './run-directories.js';
-import type { RunState } from './run-state.js';
+import type { Listing, RunState } from './run-state.js';
 import { releaseVolumes, type RunVolume, uploadVolumes } from './run-volumes.js';
 import { inTurn } from './turns.js';
 import { filesOfProject, listExisting } from './upload.js';
@@ -34,14 +34,12 @@ export interface RunChoice {
   readonly earlier?: readonly Backup[];
 }
 
-type Listing = Promise<readonly Backup[]>;
-
 /** What a run has saved before the files of its project. */
 interface Uploaded {
   readonly takenAt: string;
   readonly uploaded: readonly Backup[];
   readonly directories: readonly Backup[];
-  readonly earlier: Listing;
+  readonly emptied: readonly Backup[];
 }
 
 /** The checkpoint must stay small. */
@@ -100,27 +98,28 @@ async function invalidateOpenUpload(ctx: Ctx, run: RunState): Promise<void> {
 async function uploadAll(ctx: Ctx, run: RunState, choice: RunChoice): Promise<void> {
   const { volumes, positionOf } = choice;
   const { project, repository } = run.operation.parameters;
-  const earlier =
-    project === undefined || choice.earlier ? Promise.resolve(choice.earlier ?? []) : listMeanwhile(ctx, run);
-  const read = project === undefined ? null : await readUnlessFailing(ctx, run, project, earlier);
+  const listing = choice.earlier ? Promise.resolve(choice.earlier) : listMeanwhile(ctx, run);
+  const read = project === undefined ? null : await readUnlessFailing(ctx, run, project, listing);
   await run.note(ctx, read?.notes ?? []);
   if (volumes.length === 0 && read?.inspected === null)
     throw new AppError(
       'not_found',
       `this host has no containers of project ${read.description.name}, or may not read its files: run the command there`,
     );
+  const earlier = read?.inspected ? listing : Promise.resolve(await listedOrNone(ctx, run, listing));
   const [takenAt, uploaded] =
     volumes.length > 0
-      ? await uploadVolumes(ctx, run, volumes, read?.health)
+      ? await uploadVolumes(ctx, run, volumes, read, earlier)
       : [new Date().toISOString(), []];
   // A library that is newer than its database has only files too many, so the directories come second.
   const directories = read ? await uploadDirectories(ctx, run, read, positionOf) : [];
-  const files = read && (await uploadProject(ctx, run, read, { takenAt, uploaded, directories, earlier }));
+  const parts = [...uploaded, ...directories];
+  const emptied = await new Losses(run, read?.inspected ?? null, await earlier).report(ctx, parts);
+  const files = read && (await uploadProject(ctx, run, read, { takenAt, uploaded, directories, emptied }));
   const { failures } = run.saved;
   const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
   if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
   await failPoint('before backup report');
-  const parts = [...uploaded, ...directories];
   const all = files ? [files, ...parts] : parts;
   const sumOf = (field: 'sizeBytes' | 'addedBytes') => all.reduce((sum, one) => sum + one[field], 0);
   const sums = { sizeBytes: sumOf('sizeBytes'), addedBytes: sumOf('addedBytes') };
@@ -153,6 +152,20 @@ function listMeanwhile(ctx: Ctx, { deps: { repositories, restic }, operation }: 
   return listing;
 }
 
+/** A flood of snapshots must not end the backups of volumes, and another host may upload them. */
+async function listedOrNone(ctx: Ctx, run: RunState, listing: Listing): Listing {
+  try {
+    return await listing;
+  } catch (reason) {
+    ctx.signal.throwIfAborted();
+    const isOfProject = run.operation.parameters.project !== undefined;
+    if (isTemporary(reason) || !(isOfProject || hasProblem(reason, 'too many backups', 'failed')))
+      throw reason;
+    await run.note(ctx, [`a loss of files would not be noticed: ${AppError.from(reason).message}`]);
+    return [];
+  }
+}
+
 /** An unreadable project file must not prevent the backup of the volumes. */
 async function readUnlessFailing(
   ctx: Ctx,
@@ -179,7 +192,7 @@ async function uploadProject(
   ctx: Ctx,
   run: RunState,
   project: ReadProject,
-  { takenAt, uploaded, directories, earlier }: Uploaded,
+  { takenAt, uploaded, directories, emptied }: Uploaded,
 ): Promise<Backup> {
   const { restic, savedFiles } = run.deps;
   const { description, health, inspected } = project;
@@ -189,7 +202,6 @@ async function uploadProject(
     source: inspected?.state.id,
   };
   const repository = await run.repositoryForHostFiles(ctx);
-  const emptied = await findEmptied(ctx, run, project, repository, [...uploaded, ...directories], earlier);
   savedFiles.forget(repository, project);
   const backup = await restic.backup(ctx, repository, {
     identity: {
@@ -212,24 +224,4 @@ async function uploadProject(
   });
   savedFiles.note(repository, project);
   return backup;
-}
-
-async function findEmptied(
-  ctx: Ctx,
-  run: RunState,
-  { description, inspected }: ReadProject,
-  repository: Repository,
-  parts: readonly Backup[],
-  earlier: Listing,
-): Promise<Backup[]> {
-  if (inspected === null || run.operation.parameters.allowsMissingFiles === true) return [];
-  const losses = await reportEmptied(ctx, run.deps, inspected, repository, parts, await earlier);
-  const release = `docker openebs backup release --project ${description.name}`;
-  await run.note(
-    ctx,
-    losses.map(
-      (loss) => `${describeLoss(loss)}, and a restore takes that. If nothing is missing: ${release}`,
-    ),
-  );
-  return losses.map(({ after }) => after);
 }

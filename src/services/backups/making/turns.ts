@@ -2,14 +2,21 @@
  * The runs of a project upload side by side, one for each repository. They take turns only for what concerns
  * its containers.
  *
- * INVARIANT: during its turn, no other run has stopped a container of the project, or is between its commands.
- * Otherwise that one could start a database whose files this one is reading.
+ * INVARIANT: during its turn, no other run has stopped a container of the project, or is between its
+ * commands. Otherwise that one could start a database whose files this one is reading.
  */
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import type { Ctx } from '../../../context.js';
 import { sleep } from '../../../lib/sleep.js';
 import type { BackupDeps } from '../deps.js';
-import { backupCheckpoint, type BackupParameters, backupParameters, MANUAL_BACKUP, type RunState, SCHEDULED_BACKUP } from './run-state.js';
+import {
+  backupCheckpoint,
+  type BackupParameters,
+  backupParameters,
+  MANUAL_BACKUP,
+  type RunState,
+  SCHEDULED_BACKUP,
+} from './run-state.js';
 
 const POLL_MS = 500;
 

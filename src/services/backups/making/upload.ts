@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { JobFile } from '../../../dataplane/jobs/jobs.js';
 import type { Progress } from '../../../dataplane/pools/snapshots.js';
+import { AppError } from '../../../errors.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import { type AttemptKey, attemptKey, type PlacedCopy } from '../../snapshots/front.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
@@ -31,16 +32,20 @@ import {
 import type { BackupDeps } from '../deps.js';
 import { knownDefault } from '../records.js';
 import { describeSetup } from '../restore/setup.js';
+import { type Opener, saveGroup } from './sharing.js';
 
 /** The labels and options that Docker stores for a volume. */
 type DockerFacts = Pick<VolumeDescription, 'labels' | 'dockerOptions'>;
 
-/** The destination and the metadata for the backup of one copy. */
-export interface Upload {
-  /** Name of the repository. */
-  readonly repository: string;
+/** The metadata for the backup of one copy. */
+interface CopyFacts {
   readonly identity: BackupIdentity;
   readonly docker: DockerFacts;
+}
+
+export interface Upload extends CopyFacts {
+  /** Name of the repository. */
+  readonly repository: string;
 }
 
 /** A restore reads only 64 KiB of the description of a volume. */
@@ -69,9 +74,11 @@ const labelsRoute: RequestRoute<string, DockerFacts> = {
 /** Lets the backups of all hosts upload the copies on this one. */
 export function serveUploads(life: Ctx, deps: BackupDeps): void {
   const { engine, link, records } = deps;
-  link.serveRequest(life, uploadRoute, (ctx, { input }, reportProgress) =>
-    uploadHere(ctx, deps, input, reportProgress),
-  );
+  link.serveRequest(life, uploadRoute, async (ctx, { input: { repository, ...copy } }, reportProgress) => {
+    const [backup] = await uploadHere(ctx, deps, repository, [copy], reportProgress);
+    if (backup) return backup;
+    throw new AppError('internal', `restic has made no backup of ${copy.identity.name}`);
+  });
   link.serveRequest(life, labelsRoute, async (ctx, { input }) => {
     const volume = await engine.inspect(ctx, 'volumes', input);
     const record = await records.fetch(ctx, input);
@@ -111,35 +118,53 @@ export function uploadCopy(
   return link.request(ctx, node, uploadRoute, { ...key, ...upload }, progress);
 }
 
-async function uploadHere(
-  caller: Ctx,
+/** Saves copies that this host has in one snapshot of restic. */
+export async function uploadHere(
+  ctx: Ctx,
   deps: BackupDeps,
-  upload: Upload & AttemptKey,
+  name: string,
+  copies: readonly (CopyFacts & AttemptKey)[],
   onProgress: Progress,
-): Promise<Backup> {
-  const { docker, identity } = upload;
-  const repository = await deps.repositories.get(caller, upload.repository);
-  return deps.privateSnapshots.read(caller, upload, async (ctx, file, volume) => {
-    const { formatted, fs, gid, mode, name, sectorBytes, uid } = volume;
-    const description: VolumeDescription = {
-      schema: 1,
-      name,
-      options: formatOptions(optionsOf(volume), deps.extensions.options),
-      ...docker,
-      allocatedBytes: (await poolOf(deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? undefined,
-      schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
-      notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
-      existing: listExisting(deps),
-      setup: await describeSetup(ctx, deps, repository),
-    };
-    const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
-    return deps.restic.backup(ctx, repository, {
-      identity,
-      image,
-      files: [{ path: VOLUME_FILE, content: volumeFormat.encodeReadably(description) }],
-      onProgress,
+): Promise<Backup[]> {
+  const repository = await deps.repositories.get(ctx, name);
+  const ofCluster = {
+    notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
+    existing: listExisting(deps),
+    setup: await describeSetup(ctx, deps, repository),
+  };
+  const openers = copies.map((copy) => copyOpener(deps, copy, ofCluster));
+  return saveGroup(ctx, deps.restic, repository, openers, onProgress);
+}
+
+function copyOpener(
+  deps: BackupDeps,
+  { docker, identity, ...key }: CopyFacts & AttemptKey,
+  ofCluster: Pick<VolumeDescription, 'existing' | 'notifications' | 'setup'>,
+): Opener {
+  return (caller, use) =>
+    deps.privateSnapshots.read(caller, key, async (ctx, file, volume) => {
+      const { formatted, fs, gid, mode, name, sectorBytes, uid } = volume;
+      const description: VolumeDescription = {
+        schema: 1,
+        name,
+        options: formatOptions(optionsOf(volume), deps.extensions.options),
+        ...docker,
+        allocatedBytes: await allocatedBytesOf(deps, volume),
+        schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
+        ...ofCluster,
+      };
+      const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
+      const files = [{ path: VOLUME_FILE, content: volumeFormat.encodeReadably(description) }];
+      return use(ctx, { identity, image, files });
     });
-  });
+}
+
+/** Only for a volume of this host. Undefined if its pool does not know. */
+export async function allocatedBytesOf(
+  { pools }: BackupDeps,
+  volume: VolumeRecord,
+): Promise<number | undefined> {
+  return (await poolOf(pools, volume).allocatedBytes(replicaOf(volume))) ?? undefined;
 }
 
 /** Returns undefined unless the list is whole: a restore takes what it lacks for deleted. */

@@ -35,6 +35,11 @@ export function scanWrapper(otherFiles: number): string[] {
   return [...perlCalling('scan'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles)];
 }
 
+/** Like `scanWrapper` and `measureWrapper` together, for volumes that share a snapshot. */
+export function scanPartsWrapper(otherFiles: number, partTags: readonly string[]): string[] {
+  return [...perlCalling('scan_parts'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles), partTags.join(',')];
+}
+
 /** Returns the program that starts `restic backup` of a shared snapshot, and completes these tags. */
 export function measureWrapper(partTags: readonly string[]): string[] {
   return [...perlCalling('measure'), DATA_PATH, partTags.join(',')];
@@ -67,11 +72,15 @@ export function withMostHoles(files: readonly SparseFile[]): SparseFile[] {
   return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MAX_SPARSEST_FILES);
 }
 
-/** Returns the command that writes these files of a backup below `target`, a directory of its job. */
-export function sparseFilesCommand(id: string, files: readonly SparseFile[], target: string): ResticCommand {
+/** Returns the command that writes these files below `source` in a snapshot to `target` in its job. */
+export function sparseFilesCommand(
+  id: string,
+  files: readonly SparseFile[],
+  { source, target }: { readonly source: string; readonly target: string },
+): ResticCommand {
   const lines = files.map((file) => `${String(file.holeBytes)} ${String(file.sizeBytes)} ${file.hexPath}\n`);
   return {
-    wrapper: [...perlCalling('write_sparse'), target, LIST_IN_JOB, DATA_PATH],
+    wrapper: [...perlCalling('write_sparse'), target, LIST_IN_JOB, source],
     words: ['dump', '--', id],
     files: [{ path: LIST_IN_JOB, content: lines.join('') }],
   };

@@ -1,18 +1,21 @@
 /** The commands of restic that read or write the files of a backup, with their mounts and rights. Pure. */
 import path from 'node:path';
+import type { JobMount } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { type BackupIdentity, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
-import { measureWrapper, scanWrapper } from './backup-files.js';
+import { measureWrapper, scanPartsWrapper, scanWrapper } from './backup-files.js';
 import type { ResticCommand } from './commands.js';
-import { imageAccessOf } from './image.js';
+import { imageAccessOf, imagesAccessOf } from './image.js';
 import type { BackupRequest, ResticRestoreRequest, SharedRequest } from './restic.js';
-import { partTagOf, pathInPart, sharedHostOf, sharedTagsOf } from './shared-snapshots.js';
+import { originTagsOf, partTagOf, pathInPart, sharedHostOf, sharedTagsOf } from './shared-snapshots.js';
 
 /** Where a repository has a backup. */
 export interface Located {
   readonly snapshotId: string;
   /** Its name, if it shares the snapshot. */
   readonly part?: string;
+  /** It is known to have no list of sparse files. */
+  readonly isDirectory?: boolean;
 }
 
 export const RESTORE_ROOT = '/target';
@@ -23,9 +26,20 @@ export function pathBelow(top: string, pathInVolume: string): string {
   return path.resolve(top, `.${path.resolve('/', pathInVolume)}`);
 }
 
-export function backupCommand({ dataDirectory, files, identity, image, live }: BackupRequest): ResticCommand {
-  const mounts =
-    dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
+/** Returns where a snapshot has the files of a backup, and where the job of a restore has them. */
+export function dataPathsOf({ part }: Located): { readonly source: string; readonly target: string } {
+  return part === undefined
+    ? { source: DATA_PATH, target: `${RESTORE_ROOT}${DATA_PATH}` }
+    : { source: pathInPart(part, DATA_PATH), target: `${RESTORE_ROOT}/${part}` };
+}
+
+function mountsOf({ dataDirectory, live }: BackupRequest): JobMount[] {
+  if (live) return [live.mount];
+  return dataDirectory === undefined ? [] : [{ source: dataDirectory, target: DATA_PATH, isReadOnly: true }];
+}
+
+export function backupCommand(request: BackupRequest): ResticCommand {
+  const { dataDirectory, files, identity, image, live } = request;
   const tops = [
     ...((image ?? dataDirectory ?? live) === undefined ? [] : [DATA_PATH]),
     ...files.map((file) => file.path.split('/', 2).join('/')),
@@ -36,7 +50,7 @@ export function backupCommand({ dataDirectory, files, identity, image, live }: B
   return {
     words: ['backup', '--json', `--host=${resticHostOf(identity)}`, ...tags, ...excludes, ...new Set(tops)],
     files,
-    mounts: live ? [live.mount] : mounts,
+    mounts: mountsOf(request),
     ...(image && imageAccessOf(image)),
     ...(tops.includes(DATA_PATH) && {
       keepsAttributes: true,
@@ -52,22 +66,26 @@ export function sharedCommand(common: BackupIdentity, { parts }: SharedRequest):
   // A name would otherwise be left out of all parts.
   const asPath = (pattern: string) => (pattern.startsWith('/') ? pattern : `${DATA_PATH}/**/${pattern}`);
   const excludes = parts.flatMap(({ identity, live }) =>
-    live.excludes.map((one) => `--exclude=${inPart(identity, asPath(one))}`),
+    (live?.excludes ?? []).map((one) => `--exclude=${inPart(identity, asPath(one))}`),
   );
-  const tags = sharedTagsOf(common).map((tag) => `--tag=${tag}`);
-  const tops = [...parts.map(({ identity }) => inPart(identity, DATA_PATH)), '/openebs'];
+  const identities = parts.map(({ identity }) => identity);
+  const tags = [...sharedTagsOf(common), ...originTagsOf(identities)].map((tag) => `--tag=${tag}`);
+  const partTags = identities.map(partTagOf);
+  const images = new Map(parts.flatMap(({ identity, image }) => (image ? [[identity.name, image]] : [])));
+  const files = parts.flatMap((part) =>
+    part.files.map((file) => ({ ...file, path: inPart(part.identity, file.path) })),
+  );
+  const tops = [...identities.map((identity) => inPart(identity, DATA_PATH)), '/openebs'];
   return {
     words: ['backup', '--json', `--host=${sharedHostOf(common)}`, ...tags, ...excludes, ...tops],
-    files: parts.flatMap(({ files, identity }) =>
-      files.map((file) => ({ ...file, path: inPart(identity, file.path) })),
+    files,
+    mounts: parts.flatMap((part) =>
+      mountsOf(part).map((mount) => ({ ...mount, target: inPart(part.identity, mount.target) })),
     ),
-    mounts: parts.map(({ identity, live: { mount } }) => ({
-      ...mount,
-      target: inPart(identity, mount.target),
-    })),
+    ...(images.size > 0 && imagesAccessOf(images)),
     keepsAttributes: true,
-    wrapper: measureWrapper(parts.map(({ identity }) => partTagOf(identity))),
-    capabilities: READING,
+    wrapper: common.type === 'volume' ? scanPartsWrapper(files.length, partTags) : measureWrapper(partTags),
+    capabilities: READING.concat(images.size > 0 ? 'MKNOD' : []),
   };
 }
 

@@ -34,15 +34,35 @@ export const MOUNTER = '/usr/local/lib/openebs/openebs-mounter';
 const IMAGE_MOUNT = '/snapshot';
 
 /** Returns the settings of the job for an image. */
-export function imageAccessOf({ file, fs, isFormatted, owner, sectorBytes }: BackupImage): ImageAccess {
+export function imageAccessOf(image: BackupImage): ImageAccess {
+  const { mounts, words } = placeImage(image, IMAGE_MOUNT);
+  return { prefix: [MOUNTER, 'read', ...words], mounts, mountsImages: true };
+}
+
+/** Like `imageAccessOf`, with each image at `/data/NAME`. */
+export function imagesAccessOf(images: ReadonlyMap<string, BackupImage>): ImageAccess {
+  const placed = Array.from(images, ([name, one]) => ({
+    name,
+    ...placeImage(one, `${IMAGE_MOUNT}/${name}`),
+  }));
+  return {
+    prefix: [MOUNTER, 'read', '--each', ...placed.flatMap(({ name, words }) => [name, ...words]), '--'],
+    mounts: placed.flatMap(({ mounts }) => mounts),
+    mountsImages: true,
+  };
+}
+
+function placeImage(
+  { file, fs, isFormatted, owner, sectorBytes }: BackupImage,
+  target: string,
+): Pick<ImageAccess, 'mounts'> & { readonly words: readonly string[] } {
   const state = isFormatted ? 'formatted' : 'unformatted';
   const rights = `uid=${String(owner.uid)},gid=${String(owner.gid)},mode=${owner.mode.toString(8)}`;
   const isPath = path.isAbsolute(file);
-  const inJob = isPath ? path.join(IMAGE_MOUNT, path.basename(file)) : file;
+  const inJob = isPath ? path.join(target, path.basename(file)) : file;
   return {
-    prefix: [MOUNTER, 'read', inJob, String(sectorBytes), fs, state, rights],
-    mounts: isPath ? [{ source: path.dirname(file), target: IMAGE_MOUNT, isReadOnly: false }] : [],
-    mountsImages: true,
+    words: [inJob, String(sectorBytes), fs, state, rights],
+    mounts: isPath ? [{ source: path.dirname(file), target, isReadOnly: false }] : [],
   };
 }
 

@@ -5,7 +5,7 @@ import { parseJson } from '../../../lib/json.js';
 import { literalPattern } from '../../../lib/paths.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import { RecentMap } from '../../../lib/recent-map.js';
-import { type Backup, DATA_PATH, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
+import { type Backup, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
 import {
   MAX_SPARSE_LIST_BYTES,
   parseSparseFiles,
@@ -17,6 +17,7 @@ import { BackupOutput } from './backup-output.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
 import {
   backupCommand,
+  dataPathsOf,
   type Located,
   markCommand,
   pathBelow,
@@ -53,7 +54,7 @@ import {
   sharedSnapshotError,
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
-import { partsOf, pathInPart, sharedPrefixOf, sharedTagsOf } from './shared-snapshots.js';
+import { originTagsOf, partsOf, pathInPart, sharedPrefixOf, sharedTagsOf } from './shared-snapshots.js';
 import { SnapshotList } from './snapshot-list.js';
 
 export interface ResticParts {
@@ -184,10 +185,11 @@ export class JobRestic implements Restic {
     if (identity === undefined) return [];
     const output = new BackupOutput({ identity, onProgress: request.onProgress });
     const summary = await this.#save(ctx, repository, sharedCommand(identity, request), output);
-    const tags = [...sharedTagsOf(identity), ...output.partTags];
+    const origins = originTagsOf(request.parts.map((part) => part.identity));
+    const tags = [...sharedTagsOf(identity), ...origins, ...output.partTags];
     const parts = partsOf({ id: summary.snapshot_id, time: summary.backup_start, tags, ...sizesOf(summary) });
     if (parts.length === request.parts.length) return parts;
-    throw this.#error(repository, 'the job has not counted the files of each directory');
+    throw this.#error(repository, 'the job has not counted the files of each part');
   }
 
   async #save(
@@ -232,8 +234,7 @@ export class JobRestic implements Restic {
     repository: Repository,
     { id, paths }: ResticRestoreRequest,
   ): Promise<SparseFile[]> {
-    // Only volumes have the list.
-    if (sharedPrefixOf(id) !== null) return [];
+    if ((await this.#locate(ctx, repository, id)).isDirectory) return [];
     const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
     const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
       // Most backups have no list. And a restore from a damaged repository must still recover the intact
@@ -251,11 +252,12 @@ export class JobRestic implements Restic {
     sparse: readonly SparseFile[],
   ): Promise<RestoreTotals> {
     const { commands } = this.#parts;
-    const command = restoreCommand(request, await this.#locate(ctx, repository, request.id));
+    const located = await this.#locate(ctx, repository, request.id);
+    const command = restoreCommand(request, located);
     if (sparse.length > 0)
       await commands.run(ctx, repository, {
         ...command,
-        ...sparseFilesCommand(request.id, sparse, `${RESTORE_ROOT}${DATA_PATH}`),
+        ...sparseFilesCommand(located.snapshotId, sparse, dataPathsOf(located)),
       });
     let restored: RestoreTotals = { fileCount: 0, sizeBytes: 0 };
     const onLine = (line: string) => {
@@ -286,8 +288,8 @@ export class JobRestic implements Restic {
     paths: readonly string[],
   ): Promise<BackupEntry[]> {
     if (paths.length === 0) return [];
-    const { part, snapshotId } = await this.#locate(ctx, repository, id);
-    const top = part === undefined ? DATA_PATH : pathInPart(part, DATA_PATH);
+    const located = await this.#locate(ctx, repository, id);
+    const [{ snapshotId }, { source: top }] = [located, dataPathsOf(located)];
     const command = { words: ['ls', '--json', '--', snapshotId, ...paths.map((one) => pathBelow(top, one))] };
     return parseEntries(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES), top);
   }
@@ -389,7 +391,11 @@ export class JobRestic implements Restic {
     if (!this.#located.has(id)) {
       const shared = await this.#readShared(ctx, repository, [id]);
       for (const one of shared.backups())
-        this.#located.set(one.id, { snapshotId: shared.snapshotIdOf(one), part: one.name });
+        this.#located.set(one.id, {
+          snapshotId: shared.snapshotIdOf(one),
+          part: one.name,
+          isDirectory: one.type === 'directory',
+        });
     }
     const located = this.#located.get(id);
     if (located) return located;

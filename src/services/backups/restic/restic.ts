@@ -89,8 +89,8 @@ export class NoRoomError extends AppError {
 
 /** Returns the error of `forget` for a backup whose snapshot has others. */
 export function sharedSnapshotError({ id, name }: Pick<Backup, 'id' | 'name'>): AppError {
-  const cause = `backup ${id.slice(0, 8)} of ${name} shares its restic snapshot with other small directories`;
-  return new AppError('invalid_argument', `${cause}: remove the whole backup of its project instead`);
+  const cause = `backup ${id.slice(0, 8)} of ${name} shares its restic snapshot with other small parts of its project`;
+  return new AppError('invalid_argument', `${cause}: remove the backup of the whole project instead`);
 }
 
 /** Gets the progress of a call, about once a second. */
@@ -119,9 +119,12 @@ export interface BackupRequest {
   readonly onProgress?: OnProgress | undefined;
 }
 
-/** The backups of small directories of one run. Their identities differ only in name and position. */
+/**
+ * The backups of small directories of one run, or of small volumes. Their identities differ only in name and
+ * position, and for volumes in lineage and source.
+ */
 export interface SharedRequest {
-  readonly parts: readonly (Pick<BackupRequest, 'files' | 'identity'> & { readonly live: LiveFiles })[];
+  readonly parts: readonly Omit<BackupRequest, 'onProgress'>[];
   readonly onProgress?: OnProgress | undefined;
 }
 

@@ -85,7 +85,7 @@ export async function searchOtherRepositories(
   return found;
 }
 
-/** Returns the backups of the runs that have begun during a complete one of their kind in `own`, or right after it. */
+/** Returns the runs that have begun during a complete one of their kind in `own`, or right after it. */
 function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<Backup> {
   const complete = runsOf(own).flatMap((run) => {
     const files = run.find(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);

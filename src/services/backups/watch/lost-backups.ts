@@ -13,6 +13,7 @@ import { resultsOf, withResults } from '../projects/summaries.js';
 import type { Catalog } from '../repositories/catalog.js';
 import { parseLocation } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
+import { sharedPrefixOf } from '../restic/shared-snapshots.js';
 import type { KnownBackup, Summary } from '../summary.js';
 import { summaryOf, withSummary } from '../volume-fields.js';
 
@@ -107,7 +108,9 @@ export class LostBackups implements Schedule {
   }
 
   /** Only a hint: this host may reach the directory through another one (../repositories/catalog.ts). */
-  async #lacksFile(ctx: Ctx, { url }: Repository, [backup]: readonly KnownBackup[]): Promise<boolean> {
+  async #lacksFile(ctx: Ctx, { url }: Repository, expected: readonly KnownBackup[]): Promise<boolean> {
+    // Only then its ID is the name of its file.
+    const backup = expected.find(({ id }) => sharedPrefixOf(id) === null);
     const { allowed, userDisk } = this.#deps;
     const location = parseLocation(url);
     if (location.kind !== 'directory' || !backup || !(await allowed.isAllowed(url))) return false;

@@ -8,7 +8,7 @@ import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { releasedUpTo } from '../backup-health.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import type { Core } from '../../core.js';
-import type { Backup } from '../format.js';
+import { type Backup, dataBytesOf } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf, type KnownBackup, MAX_REASON_LENGTH, withRetentionEnd } from '../summary.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
@@ -114,6 +114,20 @@ export class Reports {
     });
   }
 
+  /** Call it after any backup that has lost its files. A large loss that is known already stays. */
+  async lossFound(
+    ctx: Ctx,
+    volume: VolumeKey,
+    repository: Pick<Repository, 'id' | 'name'>,
+    loss: Decline<Backup>,
+  ): Promise<void> {
+    const record = this.#core.records.volumesById().get(volume.id);
+    if (record && summaryOf(record).drops?.some(isLargeLoss)) return;
+    this.#note('keep', volume, { backup: loss.before.id, repository: repository.name });
+    const drop = sizeDropOf(loss, repository);
+    await this.#change(ctx, volume, (now) => ({ ...now, drops: [...(now.drops ?? []), drop] }));
+  }
+
   /** For a backup of the volume's own lineage. It becomes its last one, unless the volume has a newer one. */
   async restored(ctx: Ctx, { volume, backup, formerSchedules }: RestoreReport): Promise<void> {
     await this.#change(ctx, volume, (now) =>
@@ -185,7 +199,8 @@ function sizeDropOf(
   return {
     before: { id: before.id, repository: repository.name, at: before.time },
     fromBytes: before.sizeBytes,
-    toBytes: after.sizeBytes,
+    // Its description can make an emptied volume look like a small one.
+    toBytes: dataBytesOf(after),
     after: { repositoryId: repository.id, sequence: after.sequence ?? 0 },
     kept: copies.map(({ id }) => id.slice(0, 8)),
   };

@@ -72,6 +72,7 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
         ...IDENTITY,
         takenAt,
         health: 'broken',
+        formerBytes: 12,
         rolledBack: `${takenAt}/${takenAt}`,
       } as const;
       world.write(FILES);
@@ -209,6 +210,36 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
         verifies: true,
       });
       expect(world.read()).toEqual({ '/new': 'five', '/logs*/c': 'four' });
+    });
+
+    it('gives each volume of a shared snapshot its own origin', async () => {
+      world.write(FILES);
+      const takenAt = '2026-01-02T03:04:05.678Z';
+      const parts = ['db', 'db-2'].map((name, index) => ({
+        identity: {
+          ...IDENTITY,
+          name,
+          lineage: `l${name}`,
+          source: `s${name}`,
+          sequence: index + 1,
+          takenAt,
+        },
+        dataDirectory,
+        files: [{ path: VOLUME_FILE, content: name }],
+      }));
+      const made = await restic.backupTogether(ctx, repository, { parts });
+      const expected = parts.map(({ identity }) => ({
+        ...identity,
+        time: takenAt,
+        sizeBytes: 15,
+        fileCount: 5,
+      }));
+      expect([made, await restic.list(ctx, repository)]).toMatchObject([expected, expected]);
+      const { id } = made[1]!;
+      expect(await restic.readFile(ctx, repository, { id, path: VOLUME_FILE, maxBytes: 100 })).toBe('db-2');
+      world.write({ '/new': 'five' });
+      await restic.restore(ctx, repository, { id, dataDirectory, deletesOthers: true, verifies: true });
+      expect(world.read()).toEqual(FILES);
     });
 
     it('removes and invalidates the backups of a shared snapshot only together', async () => {

@@ -206,6 +206,7 @@ export class BackupCluster extends UndoCluster {
         await note(backups.map(({ volume }) => `ok ${volume.name}`));
       },
       repositoryChecked: real.repositoryChecked.bind(real),
+      lossFound: real.lossFound.bind(real),
       dropsFound: real.dropsFound.bind(real),
       retentionEnded: (_ctx, _volumes, failure) => Promise.resolve(void this.retentions.push(failure)),
       backupFailed: async (caller, run) => {

@@ -24,6 +24,9 @@ export class BackupPlugins extends PluginCluster {
     const { restic } = cluster;
     const backup = restic.backup.bind(restic);
     restic.backup = (ctx, repository, request) => backup(ctx, repository, cluster.#mount(request));
+    const together = restic.backupTogether.bind(restic);
+    restic.backupTogether = (ctx, repository, { parts }) =>
+      together(ctx, repository, { parts: parts.map((part) => cluster.#mount(part)) });
     vi.spyOn(resticBuild, 'buildRestic').mockReturnValue({
       restic,
       setup: {

@@ -45,6 +45,27 @@ it('counts regular files as restic does, and lists the first link of each sparse
   ]);
 });
 
+it('counts each volume of a shared snapshot, and gives each its own list', () => {
+  fs.mkdirSync(at('data/plain'));
+  fs.writeFileSync(at('data/plain/file'), 'abc');
+  for (const name of ['disks', 'plain']) fs.mkdirSync(at(`target/${name}`));
+  const printed = call(
+    'scan_parts',
+    at('data'),
+    at('target/list'),
+    '2',
+    'part=disks//,part=plain/daily/3',
+    'echo',
+  );
+  expect(printed.trimEnd().split('\n').at(-1)).toBe(
+    `--tag=files=5 --tag=part=disks///1/${String(4 * MIB + 1)} --tag=part=plain/daily/3/1/3`,
+  );
+  expect(parseSparseFiles(fs.readFileSync(at('target/disks/list'), 'utf8'))).toMatchObject([
+    { hexPath: hexOf('/vm') },
+  ]);
+  expect(fs.readdirSync(at('target/plain'))).toEqual([]);
+});
+
 it('counts what it cannot read as a file, and writes no empty list', () => {
   const script =
     'rm disks/vm; for level in $(seq 22); do mkdir above; mv disks above/$0; mv above disks; done';
