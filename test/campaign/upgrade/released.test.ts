@@ -132,6 +132,17 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
     await expectVolume('db', 'db backup');
   });
 
+  step('plain restic restores the backups of the volume and of the project', async () => {
+    const { db, shop } = life.backups;
+    await life.repository.run(`restic restore ${db} --include /data --sparse --target /var/lib/plain
+      restic restore ${shop}:/files --target /var/lib/plain/files`);
+    const restored = await one.shellOk(listFiles('/var/lib/plain/data'));
+    expect(restored.replaceAll('/var/lib/plain', '').split('\n').toSorted()).toEqual(
+      expected('db backup').trimEnd().split('\n').toSorted(),
+    );
+    expect(await one.shellOk(`cat /var/lib/plain/files${SHOP}/app.conf`)).toBe('colour=blue');
+  });
+
   step('the project rolls back to its snapshot, with its data, image and files', async () => {
     // Whether the directory that has stayed one is in the snapshot depends on the build that took it.
     const ofVolumes = (list: string) => list.split('\n').filter((line) => !line.includes('/media/'));

@@ -141,13 +141,21 @@ it('leaves nothing after a cancellation, and does not report it as a failure', a
 
 it('reports a repository that fails, and does not try again', async () => {
   const cluster = await start();
-  cluster.restic.before = () => {
-    throw new RepositoryError('full', 'repository main is full');
+  cluster.restic.before = (method) => {
+    if (method === 'backup') throw new RepositoryError('full', 'repository main is full');
   };
   await expect(cluster.backUp('db')).rejects.toThrow('repository main is full');
-  expect(cluster.restic.calls).toEqual(['backup']);
+  expect(cluster.restic.calls).toEqual(['list', 'backup']);
   expect(cluster.reported).toEqual(['failed db: repository main is full']);
   await expectNothingLeft(cluster);
+});
+
+it('saves a volume although a flood of snapshots hides its earlier backups, and says so', async () => {
+  const cluster = await start();
+  cluster.restic.before = (method) => {
+    if (method === 'list') throw new RepositoryError('too many backups', 'it has too many');
+  };
+  expect((await cluster.backUp('db')).notes).toEqual(['a loss of files would not be noticed: it has too many']);
 });
 
 it('uses the repository of the volume unless the request names one, and rejects a missing one at once', async () => {
@@ -210,7 +218,9 @@ it('dumps, stops only labeled containers, and resumes them before the upload', a
   const cluster = await start(STOP_AND_DUMP);
   await cluster.run('two', 'reader', 'db');
   cluster.whileStopping = () => cluster.write('db', 'flushed');
-  cluster.restic.before = () => void cluster.actions.push('upload');
+  cluster.restic.before = (method) => {
+    if (method === 'backup') cluster.actions.push('upload');
+  };
   await cluster.backUp('db');
   expect(cluster.actions).toEqual([
     'dump in app as postgres',
