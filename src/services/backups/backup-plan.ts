@@ -56,6 +56,11 @@ export function backupPlanOf(volume: VolumeRecord, defaults: BackupDefaultRecord
   };
 }
 
+/** Like `backupPlanOf`, with the default that this host has in memory. */
+export function volumePlanOf(records: CachedRecords, volume: VolumeRecord): BackupPlan {
+  return backupPlanOf(volume, knownDefault(records));
+}
+
 /**
  * A protected project has its own plan, as soon as there is a repository. Any other one has that of its
  * volumes: their schedule is a promise for the whole application.

@@ -17,9 +17,13 @@ export function runOf({ run, project, name }: Backup): string {
   return `${run} ${project ?? name}`;
 }
 
+export function runsOf(backups: readonly Backup[]): Backup[][] {
+  return [...Map.groupBy(backups, runOf).values()];
+}
+
 /** @param all the backups of a repository, the oldest first */
 export function defectsOf(all: readonly Backup[]): Defects {
-  const runs = [...Map.groupBy(all, runOf).values()];
+  const runs = runsOf(all);
   const spans = rolledBackSpans(runs);
   const defects = new Map<Backup, Defect>();
   for (const run of runs) {

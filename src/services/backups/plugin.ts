@@ -8,7 +8,7 @@ import { copiesPlugin, sysctlWriter } from '../copies/front.js';
 import { cloneRoutes } from './projects/clone-routes.js';
 import { backupCloneKind } from './projects/clones.js';
 import { Rehearsals } from './projects/rehearsal.js';
-import { createProjectSummaries } from './projects/summaries.js';
+import { ProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
 import { projectsPlugin } from '../projects/front.js';
 import type { ApiOf, ServicePlugin } from '../service.js';
@@ -133,7 +133,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
     savedFiles: new SavedFiles(),
     turns: new KeyedMutex(),
     reports,
-    summaries: createProjectSummaries(core),
+    summaries: new ProjectSummaries(core),
     maxHoldMs: settingOf(core.config, maxHoldSetting),
     settleMs: SETTLE_MS,
     setSysctl: sysctlWriter(core.paths.view),

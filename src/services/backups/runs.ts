@@ -5,6 +5,11 @@ import type { Backup } from './format.js';
 export const DEFECTS = ['rolled back', 'emptied', 'broken', 'failed in part'] as const;
 export type Defect = (typeof DEFECTS)[number];
 
+/** The names of the two kinds of operation that make backups (making/kinds.ts). */
+export const MANUAL_BACKUP = 'backup';
+export const SCHEDULED_BACKUP = 'scheduled backup';
+export const BACKUP_KINDS = [MANUAL_BACKUP, SCHEDULED_BACKUP];
+
 type InRepository = Backup & { readonly repository: string; readonly defect?: Defect | undefined };
 
 /** Returns a text that is equal for the backups of one run. */
@@ -32,6 +37,16 @@ export function joinRuns<One extends InRepository>(backups: readonly One[]): One
       return { ...backup, ...totals.get(runKeyOf(backup)), ...(defect && { defect }) };
     return projectRuns.has(runKeyOf(backup)) ? [] : backup;
   });
+}
+
+/** Returns the digits of an ID that users see. */
+export function shortId({ id }: Pick<Backup, 'id'>): string {
+  return id.slice(0, 8);
+}
+
+/** Formats a time so that `--at` takes it. */
+export function timeOf(time: string | number): string {
+  return `${new Date(time).toISOString().slice(0, 19)}Z`;
 }
 
 /** Returns a backup whose `fileCount` has only the user's files, and not its description. */

@@ -6,18 +6,19 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ProjectRecord } from '../projects/front.js';
 import {
   type BackupPlan,
-  backupPlanOf,
   furtherRepositoriesOf,
   type PlanRecords,
   projectPlanOf,
+  volumePlanOf,
 } from './backup-plan.js';
+import type { BackupIdentity } from './format.js';
 import {
   furtherResultOf,
   knownSummary,
   type ProjectSummaries,
   type RepositoryResult,
 } from './projects/summaries.js';
-import { type CachedRecords, knownDefault } from './records.js';
+import type { CachedRecords } from './records.js';
 import type { Summary } from './summary.js';
 import { summaryOf } from './volume-fields.js';
 
@@ -41,7 +42,7 @@ type SubjectProject = Pick<ProjectRecord, 'id' | 'name' | 'node' | 'places' | 'p
 export type SubjectName = Pick<Subject, 'name' | 'type'>;
 
 export function volumeSubject(records: CachedRecords, volume: VolumeRecord): Subject {
-  const plan = backupPlanOf(volume, knownDefault(records));
+  const plan = volumePlanOf(records, volume);
   return { type: 'volume', name: volume.name, id: volume.id, plan, summary: summaryOf(volume) };
 }
 
@@ -71,7 +72,7 @@ export function furtherSubjects(deps: SubjectDeps, project: SubjectProject): Sub
 }
 
 /** For example `volume db`. A project can have the name of a volume, so schedules use this as their key. */
-export function objectOf({ name, type }: SubjectName): string {
+export function objectOf({ name, type }: Pick<BackupIdentity, 'name' | 'type'>): string {
   return `${type} ${name}`;
 }
 

@@ -46,7 +46,10 @@ describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
       /also in second\W+20/.test(await mail.run('docker openebs project inspect mail'));
     await waitFor('both repositories have a backup', hasBoth, { everyMs: 5000 });
     // The check of the repository follows, and its jobs would count.
-    await waitFor('no backup runs', async () => !(await mail.run('docker openebs operation ls')).includes('running'));
+    await waitFor(
+      'no backup runs',
+      async () => !(await mail.run('docker openebs operation ls')).includes('running'),
+    );
   }, 3 * LONG_WAIT_MS);
 
   afterAll(() => host.close());

@@ -10,6 +10,7 @@ import { openProject } from '../../projects/cli/front.js';
 import { confirmSnapshotCost, UNASKED_HOLD_MS } from '../../snapshots/cli/front.js';
 import type { YesOption } from '../../../cli/consent.js';
 import type { defaultOptionsJson, newBackupsJson, releasedBackupsJson } from './json.js';
+import { BEGIN_TIMEOUT_MS, TRANSFER_TIMEOUT_MS } from './time-limits.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface CreateOptions extends YesOption {
@@ -17,13 +18,6 @@ interface CreateOptions extends YesOption {
   readonly repo: string | undefined;
   readonly allowMissingFiles: boolean;
 }
-
-/**
- * The plugin may have to search all hosts for the project, and waits until one has flushed its page cache.
- */
-const BEGIN_TIMEOUT_MS = 120_000;
-/** A first backup over a slow line takes days. */
-const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
 /** Runs `backup create`. The backup continues if the command is interrupted. */
 export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = async (
@@ -90,7 +84,7 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
 };
 
 async function awaitResult(context: CommandContext, id: string): Promise<BackupResult> {
-  await followOperation(context, id, UPLOAD_TIMEOUT_MS);
+  await followOperation(context, id, TRANSFER_TIMEOUT_MS);
   return context.admin.get('/v1/backup-runs/:id', { id });
 }
 

@@ -12,7 +12,7 @@ import type { FileListing, SavedContent } from '../restore/browsing.js';
 import type { RestoreRequest } from '../restore/restore-requests.js';
 import { prepareDirectory } from './restore/directory.js';
 import { readPoints } from './restore/request.js';
-import { READ_TIMEOUT_MS } from './restore/time-limit.js';
+import { READ_TIMEOUT_MS } from './time-limits.js';
 import type { fileRowJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 

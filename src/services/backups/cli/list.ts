@@ -1,6 +1,6 @@
 /** The command `backup ls`. */
 import type { BackupMessage } from '../admin-routes.js';
-import { asShown, describeId, joinRuns } from '../runs.js';
+import { asShown, describeId, joinRuns, shortId, timeOf } from '../runs.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
@@ -60,19 +60,14 @@ export const listBackups: Run<BackupListOptions, readonly JsonOf<typeof backupRo
   };
 };
 
-function shortId({ id }: BackupMessage): string {
-  return id.slice(0, 8);
-}
-
 const INCOMPLETE = { marked: 'marked as incomplete', 'lacks files': 'lacks files' };
 
 function cellsOf(backup: BackupMessage, showsParts: boolean): readonly string[] {
   const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
   const ofProject = showsParts ? '(project files)' : '(whole project)';
   const content = { volume: name, directory: `${name} (in place)`, project: ofProject }[type];
-  const toSecond = time.replace(/\.\d+Z$/, 'Z');
   const remark = backup.incomplete ? INCOMPLETE[backup.incomplete] : isKept && 'kept';
   const why = remark ? `${kind} (${remark})` : kind;
   const state = backup.defect ?? (backup.health === 'working' ? 'working' : '-');
-  return [content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository, state];
+  return [content, project, timeOf(time), why, size(sizeBytes), size(addedBytes), repository, state];
 }

@@ -5,8 +5,8 @@ import { count, lines, size, table } from '../../../cli/output/table.js';
 import { describeTime } from '../../../cli/point-in-time.js';
 import { quote } from '../../../lib/text.js';
 import type { BackupMessage } from '../admin-routes.js';
-import { runKeyOf } from '../runs.js';
-import { READ_TIMEOUT_MS } from './restore/time-limit.js';
+import { runKeyOf, shortId } from '../runs.js';
+import { READ_TIMEOUT_MS } from './time-limits.js';
 import type { planJson, removedJson } from '../../../cli/json/common.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
@@ -43,7 +43,7 @@ export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson | typeo
         one.name === backup.name && one.type === backup.type && !one.incomplete && !removed.includes(one),
     );
   const rows = removed.map((one) => [
-    one.id.slice(0, SHORT_ID_LENGTH),
+    shortId(one),
     `${one.type} ${one.name}`,
     describeTime(one.time),
     size(one.sizeBytes),
@@ -59,7 +59,7 @@ export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson | typeo
     ...table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows).trimEnd().split('\n'),
     ...torn.map(
       ({ id, name }) =>
-        `backup ${id.slice(0, SHORT_ID_LENGTH)} of project ${name} loses this part: its restore then takes another backup of it`,
+        `backup ${shortId({ id })} of project ${name} loses this part: its restore then takes another backup of it`,
     ),
   ];
   if (options.dryRun) return outputOfPlan(plan);

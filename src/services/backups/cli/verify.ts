@@ -6,10 +6,7 @@ import { followOperation } from '../../../cli/operations.js';
 import { confirmContainers } from './rehearsal-consent.js';
 import type { verificationJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
-
-const BEGIN_TIMEOUT_MS = 120_000;
-/** The plugin has its own, shorter limits for a repository that does not answer. */
-const READ_TIMEOUT_MS = 30 * 60_000;
+import { BEGIN_TIMEOUT_MS, READ_TIMEOUT_MS } from './time-limits.js';
 
 interface VerifyOptions {
   readonly host: string | undefined;
@@ -33,12 +30,7 @@ export const verifyBackups: Run<VerifyOptions, JsonOf<typeof verificationJson>> 
   const volumes = names.length > 0 ? names : await volumesWithBackups(context);
   return forEachName(volumes, 'verified', async (volume) => {
     const { id } = await context.admin.post('/v1/verifications', { volume, node, pool, readsAll: readAll });
-    const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
-      if (!(reason instanceof Failure)) throw reason;
-      throw new Failure(reason.exitCode, `the backup of ${volume} is not verified: ${reason.message}`, {
-        cause: reason,
-      });
-    });
+    const remarks = await followProof(context, id, `the backup of ${volume} is not verified`);
     for (const remark of remarks) context.printError(`${volume}: ${remark}\n`);
   });
 };
@@ -57,13 +49,17 @@ async function rehearse(
     { ...backup, pool, confirmed: preview?.digest },
     BEGIN_TIMEOUT_MS,
   );
-  const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
-    if (!(reason instanceof Failure)) throw reason;
-    throw new Failure(reason.exitCode, `the rehearsal of ${project} has failed: ${reason.message}`, {
-      cause: reason,
-    });
-  });
+  const remarks = await followProof(context, id, `the rehearsal of ${project} has failed`);
   return { document: { project, remarks }, text: `${project}\n`, notes: remarks };
+}
+
+/** Returns its remarks. The message of a failure begins with `failed`. */
+async function followProof(context: CommandContext, id: string, failed: string): Promise<readonly string[]> {
+  const { remarks } = await followOperation(context, id, Infinity).catch((cause: unknown) => {
+    if (!(cause instanceof Failure)) throw cause;
+    throw new Failure(cause.exitCode, `${failed}: ${cause.message}`, { cause });
+  });
+  return remarks;
 }
 
 async function volumesWithBackups({ admin }: CommandContext): Promise<string[]> {

@@ -14,7 +14,7 @@ import type { restorationJson, versionRowJson } from './json.js';
 import { prepareDirectory } from './restore/directory.js';
 import { openDirectory, pathOf } from './restore/project-files.js';
 import type { RestoreOptions } from './restore/request.js';
-import { READ_TIMEOUT_MS } from './restore/time-limit.js';
+import { READ_TIMEOUT_MS } from './time-limits.js';
 
 interface FindOptions extends ListOptions {
   readonly project: string | undefined;

@@ -13,7 +13,7 @@ import { requireVolume } from '../../../volumes/lookup.js';
 import { runningController } from '../../snapshots/front.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { withReleasedDrops } from '../backup-health.js';
-import { backupPlanOf, projectPlanOf, repositoryNamesOf } from '../backup-plan.js';
+import { projectPlanOf, repositoryNamesOf, volumePlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { Retention } from '../../../lib/retention.js';
 import type { Backup } from '../format.js';
@@ -24,14 +24,10 @@ import type { BackupKind } from './kinds.js';
 import { findProject, type FoundProject } from './projects.js';
 import { type BackupCheckpoint, backupParameters } from './run-state.js';
 import { knownDefault } from '../records.js';
+import type { SubjectName } from '../subject.js';
 import { withSummary } from '../volume-fields.js';
 
-export interface BackupSubject {
-  readonly type: 'volume' | 'project';
-  readonly name: string;
-}
-
-export interface NewBackup extends BackupSubject {
+export interface NewBackup extends SubjectName {
   /** By default, the one that the options of the volumes name. */
   readonly repository?: string | undefined;
   /** The backup fails if writers are expected to wait for longer. */
@@ -165,7 +161,7 @@ export class BackupService {
 
   async #findRunning(
     ctx: Ctx,
-    { name, type }: BackupSubject,
+    { name, type }: SubjectName,
     repository: string,
   ): Promise<OperationRecord | undefined> {
     return (await this.#deps.operations.runningOf(ctx, this.#kind)).find(
@@ -178,7 +174,7 @@ export class BackupService {
     );
   }
 
-  async #locate(ctx: Ctx, { name, type }: BackupSubject): Promise<Located> {
+  async #locate(ctx: Ctx, { name, type }: SubjectName): Promise<Located> {
     if (type === 'volume')
       return {
         node: runningController(this.#deps, await requireVolume(ctx, this.#deps, { name })),
@@ -234,10 +230,7 @@ export class BackupService {
     if (first !== undefined) return (await repositories.get(ctx, first)).name;
     const names = new Set<string>();
     for (const name of volumes) {
-      const { repository } = backupPlanOf(
-        await requireVolume(ctx, this.#deps, { name }),
-        knownDefault(records),
-      );
+      const { repository } = volumePlanOf(records, await requireVolume(ctx, this.#deps, { name }));
       names.add((await repositories.get(ctx, request.repository ?? repository)).name);
     }
     const project = this.#deps.projects.owners().find(({ name }) => name === request.name);

@@ -4,20 +4,15 @@
  */
 import { duePeriods, periods } from '../../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { type BackupPlan, backupPlanOf, furtherRepositoriesOf } from '../backup-plan.js';
+import { type BackupPlan, furtherRepositoriesOf, volumePlanOf } from '../backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { type ProjectRecord, volumesOf } from '../../projects/front.js';
 import type { Subject } from '../subject.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
 import { isRestoring } from '../../../volumes/records/volume.js';
-import { knownDefault } from '../records.js';
 import { backupFields, type BackupFields } from '../volume-fields.js';
 import type { Repositories } from '../repositories/repositories.js';
-
-export function volumePlanOf(records: VolumeRecords, volume: VolumeRecord): BackupPlan {
-  return backupPlanOf(volume, knownDefault(records));
-}
 
 /** A plan that names no repository uses the default one, which is the first. */
 export function repositoryOf(repositories: Repositories, { repository }: BackupPlan): Repository | undefined {

@@ -25,14 +25,13 @@ import {
   backupCheckpoint,
   type BackupParameters,
   backupParameters,
-  MANUAL_BACKUP,
   type RunningBackup,
   RunState,
-  SCHEDULED_BACKUP,
 } from './run-state.js';
 import type { RunVolume } from './run-volumes.js';
 import { backUp, cleanUp, giveUpOpenUpload } from './run.js';
 import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
+import { MANUAL_BACKUP, SCHEDULED_BACKUP } from '../runs.js';
 import { failureOf, withRetentionEnd } from '../summary.js';
 import { backupFields } from '../volume-fields.js';
 

@@ -1,11 +1,11 @@
 /** Applies the rules of retention.ts to a whole repository, with the schedules that the records have. */
 import type { Retention } from '../../../lib/retention.js';
-import type { BackupPlan } from '../backup-plan.js';
+import { type BackupPlan, volumePlanOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { furtherSubjects, projectSubject } from '../subject.js';
-import { repositoryOf, senderOf, volumePlanOf } from './due.js';
+import { repositoryOf, senderOf } from './due.js';
 import { backupRetention, isOfScheduledFiles, type Series } from './retention.js';
 import { proofsOf, seriesOfDirectories, seriesOfVolume } from './series.js';
 

@@ -10,10 +10,10 @@ import type { Ctx } from '../../../context.js';
 import { formatSchedule } from '../../../lib/time-schedule.js';
 import type { ProjectRecord } from '../../projects/front.js';
 import { withChangedPlan } from '../backup-health.js';
-import { projectPlanOf, repositoryNamesOf, volumeRecordsOf } from '../backup-plan.js';
+import { projectPlanOf, repositoryNamesOf, volumePlanOf, volumeRecordsOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
-import { repositoryOf, volumePlanOf } from './due.js';
+import { repositoryOf } from './due.js';
 
 export function partsOf({ records, repositories }: BackupDeps, project: ProjectRecord): VolumeRecord[] {
   const plan = projectPlanOf(records, project);

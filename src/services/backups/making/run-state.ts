@@ -12,10 +12,6 @@ import { senderOf } from './due.js';
 import { usingHostShape } from './labeled-containers.js';
 import { OpenUpload } from './open-uploads.js';
 
-/** The names of the two kinds of operation (kinds.ts). */
-export const MANUAL_BACKUP = 'backup';
-export const SCHEDULED_BACKUP = 'scheduled backup';
-
 export const backupParameters = z.object({
   /** Name of the repository. */
   repository: z.string(),

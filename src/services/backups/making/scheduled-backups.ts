@@ -17,12 +17,13 @@ import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
 import { isForProject, PROJECT_UNPROTECT } from '../../projects/front.js';
+import { volumePlanOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { PROJECT_RESTORE } from '../restore/project/request.js';
 import { findProject, projectOfVolume } from './projects.js';
 import type { BackupParameters } from './run-state.js';
 import { backupFields } from '../volume-fields.js';
-import { isScheduled, mayBeDue, repositoryOf, volumePlanOf } from './due.js';
+import { isScheduled, mayBeDue, repositoryOf } from './due.js';
 
 interface DueBackup {
   readonly volume: VolumeKey;

@@ -9,14 +9,8 @@ import type { OperationRecord } from '../../../cluster/state/records.js';
 import type { Ctx } from '../../../context.js';
 import { sleep } from '../../../lib/sleep.js';
 import type { BackupDeps } from '../deps.js';
-import {
-  backupCheckpoint,
-  type BackupParameters,
-  backupParameters,
-  MANUAL_BACKUP,
-  type RunState,
-  SCHEDULED_BACKUP,
-} from './run-state.js';
+import { BACKUP_KINDS } from '../runs.js';
+import { backupCheckpoint, type BackupParameters, backupParameters, type RunState } from './run-state.js';
 
 const POLL_MS = 500;
 
@@ -40,7 +34,7 @@ export async function runningBackupsOf(
   project: string,
 ): Promise<(OperationRecord & Pick<BackupParameters, 'repository'>)[]> {
   return (await operations.running(ctx)).flatMap((one) => {
-    if (![MANUAL_BACKUP, SCHEDULED_BACKUP].includes(one.kind) || one.node !== node) return [];
+    if (!BACKUP_KINDS.includes(one.kind) || one.node !== node) return [];
     const { data } = backupParameters.safeParse(one.parameters);
     return data?.project === project ? { ...one, repository: data.repository } : [];
   });

@@ -11,7 +11,7 @@ import type { RequestRoute } from '../../../cluster/link/link.js';
 import { type AttemptKey, attemptKey, type PlacedCopy } from '../../snapshots/front.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { formatOptions } from '../../../config/volume-options/options.js';
-import { backupPlanOf, lineageOf, schedulesOf } from '../backup-plan.js';
+import { lineageOf, schedulesOf, volumePlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { controllerOf, optionsOf, poolOf, replicaOf } from '../../../volumes/records/volume.js';
 import {
@@ -30,7 +30,6 @@ import {
   volumeFormat,
 } from '../format.js';
 import type { BackupDeps } from '../deps.js';
-import { knownDefault } from '../records.js';
 import { describeSetup } from '../restore/setup.js';
 import { type Opener, saveGroup } from './sharing.js';
 
@@ -150,7 +149,7 @@ function copyOpener(
         options: formatOptions(optionsOf(volume), deps.extensions.options),
         ...docker,
         allocatedBytes: await allocatedBytesOf(deps, volume),
-        schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
+        schedules: schedulesOf(volumePlanOf(deps.records, volume)),
         ...ofCluster,
       };
       const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };

@@ -10,18 +10,18 @@ import {
   type ProjectRecord,
 } from '../../projects/front.js';
 import {
-  backupPlanOf,
   checkRepositoryOption,
   furtherRepositoriesOf,
   type PlanRecords,
   projectPlanOf,
+  volumePlanOf,
   volumeRecordsOf,
   wantedScheduleOf,
 } from '../backup-plan.js';
 import { withoutExplained } from '../findings.js';
 import { backupProblemsOf, proofProblemsOf } from '../problems.js';
 import { furtherSubjects, projectSubject, type Subject } from '../subject.js';
-import { knownDefault, knownRepositoryNames } from '../records.js';
+import { knownRepositoryNames } from '../records.js';
 import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
 import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
 import { about, type Finding, note, wrong } from '../../../lib/finding.js';
@@ -65,7 +65,7 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
     },
     keepsVolume(name) {
       const volume = deps.records.readableVolume(name);
-      return volume !== null && backupPlanOf(volume, knownDefault(deps.records)).schedule.size > 0;
+      return volume !== null && volumePlanOf(deps.records, volume).schedule.size > 0;
     },
     async takeOver(ctx, project, from) {
       const former = deps.summaries.known().find(({ name, node }) => name === project && node === from);
@@ -192,7 +192,7 @@ function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectR
   return places.flatMap(({ isLeftOut, key, kind, source }) => {
     const volume = kind === 'volume' && !isLeftOut ? records.readableVolume(source) : null;
     if (volume === null || backupFields.of(volume).backupSchedule === 'none') return [];
-    if (backupPlanOf(volume, knownDefault(records)).schedule.size > 0) return [];
+    if (volumePlanOf(records, volume).schedule.size > 0) return [];
     const protect = command`docker openebs project protect ${name}`;
     const decline = command`docker openebs volume update ${source} -o backup=none`;
     const finding = wrong(

@@ -103,10 +103,6 @@ const FORGOTTEN = {
   rehearsal: undefined,
 };
 
-export function createProjectSummaries(deps: HostListDeps): ProjectSummaries {
-  return new ProjectSummaries(deps);
-}
-
 /** Names one project. */
 export interface ProjectKey {
   readonly name: string;

@@ -7,6 +7,7 @@ import type { Backup, ProjectDescription } from '../format.js';
 import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
 import { findById, type Selection } from './choice.js';
 import { readProjectDescription } from './descriptions.js';
+import { backupNameIn } from './path-search.js';
 
 export interface Candidates {
   /** Also the incomplete ones. The oldest is first. */
@@ -63,7 +64,5 @@ function nameOf({ name }: Backup): string {
 /** Also has those that were not due in the run of this description. */
 function dataNamesOf({ configuration, places }: ProjectDescription): readonly string[] {
   if (places === undefined) return configuration.volumes;
-  return places
-    .filter(({ isLeftOut }) => !isLeftOut)
-    .flatMap(({ backup, kind, source }) => backup ?? (kind === 'volume' ? source : []));
+  return places.flatMap((place) => backupNameIn(place) ?? []);
 }

@@ -1,11 +1,12 @@
 /** Decides which backups of a repository a restore uses. Pure. */
-import { asShown, describeId } from '../runs.js';
+import { asShown, describeId, timeOf } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { count, few, nearest, quote, splitLines } from '../../../lib/text.js';
 import { type Defects, defectsOf, preferredOf, runOf } from '../defects.js';
 import { describeDefects } from './passed-over.js';
 import { type Backup, byTime, hasFiles } from '../format.js';
+import { objectOf } from '../subject.js';
 import type { RestoreRequest } from './restore-requests.js';
 
 /** What the user wants back. */
@@ -138,14 +139,9 @@ export function newerBackups(
     .filter(({ time }) => Date.parse(time) <= (selection.atMs ?? Infinity))
     .toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
   const isOwn = new Set(own);
-  return [...Map.groupBy(all, backupSubjectOf).values()]
+  return [...Map.groupBy(all, objectOf).values()]
     .flatMap((rivals) => preferredOf(rivals, defects).at(-1) ?? [])
     .filter((one) => !isOwn.has(one));
-}
-
-/** Names what a backup is of, such as `volume db`. */
-export function backupSubjectOf({ type, name }: Backup): string {
-  return `${type} ${name}`;
 }
 
 /** True for `--all`. */
@@ -238,7 +234,7 @@ function targetOf({ name, type }: Backup): string {
 function rivalsError(rivals: readonly Backup[]): AppError {
   const lines = rivals
     .slice(0, MAX_SHOWN_RIVALS)
-    .map((one) => `  --at ${one.id}   ${backupSubjectOf(one)}, ${timeOf(one.time)}`);
+    .map((one) => `  --at ${one.id}   ${objectOf(one)}, ${timeOf(one.time)}`);
   const cause = `${String(rivals.length)} backups of one run have the same name, so some are forged`;
   const remedy = "Use the ID of the project's files, or add the real one:";
   return new AppError('conflict', [`${cause}. ${remedy}`, ...lines]);
@@ -264,7 +260,7 @@ function describeIncomplete(
   );
   for (const [target, newest] of new Map(marked.map((one) => [targetOf(one), one]))) {
     const taken = chosen.find((one) => targetOf(one) === target);
-    const subject = backupSubjectOf(newest);
+    const subject = objectOf(newest);
     if (taken === undefined)
       problems.push(`${subject} is not restored, because its backups are marked as incomplete: ${SEE_ALL}`);
     else if (!isNamed(taken) && byTime(taken, newest) < 0)
@@ -480,9 +476,4 @@ function nothingError({ repository, backups }: BackupInventory, selection: Selec
     'not_found',
     `repository ${repository} has no backup of ${type} ${quote(name)}: ${hint}`,
   );
-}
-
-/** Formats a time so that `--at` takes it. */
-function timeOf(time: string | number): string {
-  return `${new Date(time).toISOString().slice(0, 19)}Z`;
 }

@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { type Backup, byTime, type Existing, type ProjectDescription } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ChosenBackups } from './choice.js';
-import { type OpenBackup, readProjectDescription, readVolumeDescription } from './descriptions.js';
+import { type OpenBackup, readOfCluster, readProjectDescription } from './descriptions.js';
 
 /** A backup in any repository. Its description lists what its cluster had at its time. */
 export type Witness = Omit<OpenBackup, 'restic'>;
@@ -107,12 +107,11 @@ class Testimonies {
 
   async #of(witness: Witness | undefined): Promise<Testimony | null> {
     if (witness === undefined) return null;
-    const { id, time, type } = witness.backup;
+    const { id, time } = witness.backup;
     if (!this.#read.has(id)) {
-      const read = type === 'project' ? readProjectDescription : readVolumeDescription;
-      const description = await orNull<{ existing?: Existing | undefined }>(
+      const description = await orNull(
         this.#ctx,
-        read(this.#ctx, { ...witness, restic: this.#restic }),
+        readOfCluster(this.#ctx, { ...witness, restic: this.#restic }),
       );
       this.#read.set(id, description?.existing ? { ...description.existing, time } : null);
     }

@@ -69,6 +69,16 @@ export function readProjectDescription(ctx: Ctx, open: OpenBackup): Promise<Proj
   return read(ctx, open, { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES }, projectFormat);
 }
 
+/** Returns what the description of a volume or of a project says about its cluster. */
+export function readOfCluster(
+  ctx: Ctx,
+  open: OpenBackup,
+): Promise<Pick<VolumeDescription, 'existing' | 'setup'>> {
+  return open.backup.type === 'project'
+    ? readProjectDescription(ctx, open)
+    : readVolumeDescription(ctx, open);
+}
+
 export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<ProjectBackup> {
   return projectBackupOf(open.backup, await readProjectDescription(ctx, open));
 }
@@ -145,7 +155,7 @@ async function read<Description extends object>(
   throw new AppError(
     'conflict',
     `${file.path} in backup ${backup.id.slice(0, 8)} of ${backup.name} is damaged, or a newer version has written it: ` +
-      'upgrade the plugin, or choose an earlier backup with --at',
+      'upgrade the plugin, make a new backup, or restore an earlier one with --at',
   );
 }
 

@@ -3,17 +3,18 @@ import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { few } from '../../../lib/text.js';
 import { lineageOf } from '../backup-plan.js';
-import { runOf } from '../defects.js';
+import { runsOf } from '../defects.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import { newerBackups, backupSubjectOf, wantsAll } from './choice.js';
+import { objectOf } from '../subject.js';
+import { newerBackups, wantsAll } from './choice.js';
 import type { Witness } from './deleted.js';
 import type { RestoreRequest } from './restore-requests.js';
 import type { BackupDeps } from '../deps.js';
 
 /** The result of searching the other repositories for newer backups. */
 export interface NewerBackups {
-  /** The `backupSubjectOf` each backup that is newer in another repository. */
+  /** The `objectOf` each backup that is newer in another repository. */
   readonly newer: string[];
   /** With `isOneOfAll`: the names of those that the command reads next. */
   readonly repositories: string[];
@@ -61,13 +62,13 @@ export async function searchOtherRepositories(
     const ofSameRound = findSameRound(listed, backups);
     const better = newerBackups(backups, listed, request);
     const isCopy = (one: Backup) =>
-      ofSameRound.has(one) && backups.some((own) => backupSubjectOf(own) === backupSubjectOf(one));
+      ofSameRound.has(one) && backups.some((own) => objectOf(own) === objectOf(one));
     const [copies, newer] = [better.filter(isCopy), better.filter((one) => !isCopy(one))];
     if (copies.length > 0)
       found.notes.push(
         `repository ${other.name} got its backup of ${few([...new Set(copies.map(({ project }) => project ?? ''))])} right after this one. To take that: --repo ${other.name}`,
       );
-    found.newer.push(...newer.map(backupSubjectOf));
+    found.newer.push(...newer.map(objectOf));
     // Any host can write the record of a repository, so only root's word makes it a source.
     const isSource = request.isOneOfAll === true && (await deps.allowed.isAllowed(other.url));
     if (isSource) found.witnesses.push(...listed.map((backup) => ({ repository: other, backup })));
@@ -77,7 +78,7 @@ export async function searchOtherRepositories(
     }
     const needed = newer.filter((one) => one.type !== 'project' && !isLeftAlone(one));
     const text =
-      `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(backupSubjectOf))}: ` +
+      `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(objectOf))}: ` +
       `repeat the command with --repo ${other.name}, or with --repo ${used.name} for what that one has`;
     if (needed.length > 0) found.problems.push(text);
     else if (newer.length > 0) found.notes.push(text);
@@ -102,8 +103,4 @@ function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<B
       return begunMs >= Date.parse(files.time) && begunMs < endMs + ROUND_MS && run.every(isSame);
     });
   return new Set(runsOf(others).filter(isOfRound).flat());
-}
-
-function runsOf(backups: readonly Backup[]): Backup[][] {
-  return [...Map.groupBy(backups, runOf).values()];
 }

@@ -1,8 +1,8 @@
 /** Tells the user of a restore about the backups with a defect (../defects.ts). Pure. */
 import { count } from '../../../lib/text.js';
-import { type Defects, runOf } from '../defects.js';
+import { type Defects, runsOf } from '../defects.js';
 import { type Backup, byTime } from '../format.js';
-import type { Defect } from '../runs.js';
+import { type Defect, shortId, timeOf } from '../runs.js';
 
 const CAUSES: Readonly<Record<Defect, string>> = {
   'rolled back': 'its state was rolled back',
@@ -57,15 +57,9 @@ export function describeDefects(
 
 /** Prefers the files of a project, whose ID stands for the whole run. */
 function onePerRun(backups: readonly Backup[]): Backup[] {
-  return [...Map.groupBy(backups, runOf).values()].flatMap(
-    (run) => run.find(({ type }) => type === 'project') ?? run.slice(0, 1),
-  );
+  return runsOf(backups).flatMap((run) => run.find(({ type }) => type === 'project') ?? run.slice(0, 1));
 }
 
 function describe({ name, time, type }: Backup): string {
-  return `${type} ${name} from ${time.slice(0, 19)}Z`;
-}
-
-function shortId({ id }: Backup): string {
-  return id.slice(0, 8);
+  return `${type} ${name} from ${timeOf(time)}`;
 }

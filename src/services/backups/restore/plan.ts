@@ -9,15 +9,10 @@ import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { findCandidates } from './candidates.js';
-import {
-  chooseBackups,
-  type ChosenBackups,
-  backupSubjectOf,
-  wantsAll,
-  withoutForeignProjects,
-} from './choice.js';
+import { chooseBackups, type ChosenBackups, wantsAll, withoutForeignProjects } from './choice.js';
 import type { PlannedRestore, RestorePlan, RestoreRequest } from './restore-requests.js';
 import { knownDefault } from '../records.js';
+import { objectOf } from '../subject.js';
 import { summaryOf } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
 import { withoutDeleted, type Witness } from './deleted.js';
@@ -97,7 +92,7 @@ export async function chooseCurrentBackups(
   if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
     throw new AppError('conflict', elsewhere.problems);
   const isCurrent = (backup: Backup) =>
-    !elsewhere.newer.includes(backupSubjectOf(backup)) || ids.some((id) => backup.id.startsWith(id));
+    !elsewhere.newer.includes(objectOf(backup)) || ids.some((id) => backup.id.startsWith(id));
 
   const presentOf = (name: string) => {
     const volume = records.readableVolume(name);

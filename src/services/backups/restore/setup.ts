@@ -16,7 +16,7 @@ import { RepositoryService } from '../repositories/repository-service.js';
 import type { Setup } from '../repositories/saved-setup.js';
 import type { Repository } from '../restic/restic.js';
 import { backupOptions } from '../volume-fields.js';
-import { openBackup, readProjectDescription, readVolumeDescription } from './descriptions.js';
+import { openBackup, readOfCluster } from './descriptions.js';
 import { repositoryFor } from './plan.js';
 import type { ProjectFilesRequest, RestoreRequest } from './restore-requests.js';
 
@@ -111,8 +111,7 @@ async function readSetup(
   deps: BackupDeps,
   { backup, repository }: ProjectFilesRequest,
 ): Promise<Setup | undefined> {
-  const read = backup.type === 'project' ? readProjectDescription : readVolumeDescription;
-  return (await read(ctx, await openBackup(ctx, deps, repository, backup))).setup;
+  return (await readOfCluster(ctx, await openBackup(ctx, deps, repository, backup))).setup;
 }
 
 /** A part that fails holds up neither the others nor the data. Returns what the user should know. */

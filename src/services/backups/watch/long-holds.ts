@@ -5,9 +5,10 @@
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
+import { volumesOf } from '../../projects/front.js';
 import { findLongHold } from '../../snapshots/front.js';
 import type { BackupDeps } from '../deps.js';
-import { volumePlanOf } from '../making/due.js';
+import { volumePlanOf } from '../backup-plan.js';
 import { findLabeledAmong } from '../making/labeled-containers.js';
 import type { Finding } from '../../../lib/finding.js';
 
@@ -19,13 +20,7 @@ export async function findLongHolds(ctx: Ctx, deps: BackupDeps): Promise<Finding
     .volumes()
     .filter((volume) => isControlledBy(volume, node) && volumePlanOf(records, volume).schedule.size > 0);
   const projectOf = new Map(
-    projects
-      .owners()
-      .flatMap((project) =>
-        project.places
-          .filter(({ kind }) => kind === 'volume')
-          .map(({ source }) => [source, project] as const),
-      ),
+    projects.owners().flatMap((project) => volumesOf(project).map((name) => [name, project] as const)),
   );
   const holds: Finding[] = [];
   // One snapshot takes all volumes of a project.

@@ -17,15 +17,15 @@ import { formatSize } from '../../../lib/size.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
-import { backupPlanOf, lineageOf } from '../backup-plan.js';
+import { lineageOf, volumePlanOf } from '../backup-plan.js';
 import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
-import { type Backup, backupShape, needsUnknownFileSystem, VOLUME_FILE, volumeFormat } from '../format.js';
+import { type Backup, backupShape, needsUnknownFileSystem } from '../format.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repository } from '../restic/restic.js';
+import { readVolumeDescription } from '../restore/descriptions.js';
 import { poolForTemporaryCopy, withinHalfOfPool } from './verification-space.js';
-import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 
 export interface VerificationRequest {
@@ -41,7 +41,6 @@ export interface VerificationRequest {
 
 export const VERIFICATION = 'verification';
 
-const MAX_DESCRIPTION_BYTES = 2 ** 20;
 /**
  * The options that decide whether the files fit into the volume. The others would take space, or start
  * schedules.
@@ -113,7 +112,7 @@ export class Verifications {
         ending === null && parameters.volume.id === volume.id && parameters.readsAll === readsAll,
     );
     if (running) return running;
-    const planned = backupPlanOf(volume, knownDefault(records)).repository;
+    const planned = volumePlanOf(records, volume).repository;
     const repository = await repositories.get(ctx, summaryOf(volume).last?.repository ?? planned);
     const pool = request.pool ?? (await this.#choosePool(volume, request.node));
     const node = await this.#chooseHost(ctx, volume, request.node, pool);
@@ -195,15 +194,8 @@ export class Verifications {
   }
 
   /** Reads the volume's options from the backup, as a restore does. */
-  async #readOptions(ctx: Ctx, repository: Repository, { id }: Backup): Promise<Record<string, string>> {
-    const request = { id, path: VOLUME_FILE, maxBytes: MAX_DESCRIPTION_BYTES };
-    const text = await this.#deps.restic.readFile(ctx, repository, request);
-    const data = volumeFormat.decodeOrNull(text);
-    if (data === null)
-      throw new AppError(
-        'internal',
-        `backup ${id.slice(0, 8)} has no valid ${VOLUME_FILE}: make a new backup`,
-      );
+  async #readOptions(ctx: Ctx, repository: Repository, backup: Backup): Promise<Record<string, string>> {
+    const data = await readVolumeDescription(ctx, { restic: this.#deps.restic, repository, backup });
     const isKept = (name: string) => KEPT_OPTIONS.includes(name) && !needsUnknownFileSystem(data, name);
     return Object.fromEntries(Object.entries(data.options).filter(([name]) => isKept(name)));
   }

@@ -18,7 +18,7 @@ import type { JsonObject } from '../../../../src/lib/json.js';
 import { KeyedMutex } from '../../../../src/lib/keyed-mutex.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import { createProjectExtension } from '../../../../src/services/backups/projects/extension.js';
-import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
+import { ProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { clusterExtension as ofProjects } from '../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { FakeDisk } from '../../user-disk.js';
@@ -132,7 +132,7 @@ export class BackupCluster extends UndoCluster {
             : { ...this.scans.get(source) },
     });
     this.trackings.set(node, tracking);
-    const summaries = createProjectSummaries({ node, ownState: this.memory, cache: records.cache });
+    const summaries = new ProjectSummaries({ node, ownState: this.memory, cache: records.cache });
     tracking.reports.extensions.push(
       createProjectExtension({ records, summaries, rejectUnlessAllowed: () => Promise.resolve() }),
     );

@@ -21,7 +21,7 @@ import {
 import { backupCloneKind } from '../../../../src/services/backups/projects/clones.js';
 import { digestOf, planRehearsal } from '../../../../src/services/backups/projects/rehearsal-plan.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
-import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
+import { ProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import {
   type VerificationRequest,
@@ -279,7 +279,7 @@ export class WatchCluster extends UndoCluster {
           tracker: stub({ inspect: () => Promise.resolve(this.#project), protectedProjects: () => [] }),
         },
       ),
-      summaries: createProjectSummaries({
+      summaries: new ProjectSummaries({
         node: parts.node,
         ownState: this.memory,
         cache: parts.records.cache,

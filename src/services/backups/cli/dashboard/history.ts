@@ -11,10 +11,7 @@ import {
 } from '../../../../cli/dashboard/messages.js';
 import { size } from '../../../../cli/output/table.js';
 import type { BackupMessage, BackupsMessage } from '../../admin-routes.js';
-import { joinRuns } from '../../runs.js';
-
-/** The kinds of the operations that make backups. */
-export const BACKUP_KINDS = ['backup', 'scheduled backup'];
+import { BACKUP_KINDS, joinRuns, MANUAL_BACKUP, shortId } from '../../runs.js';
 
 /** An application or a volume. */
 interface Selection {
@@ -58,16 +55,12 @@ export function listRuns(
       Time: { text: `${AGE} ago`, time: createdAt },
       Name: { text: subject },
       Result: { text: 'failed', tone: 'bad', detail: error } satisfies Cell,
-      Kind: { text: kind === 'backup' ? 'manual' : 'schedule' },
+      Kind: { text: kind === MANUAL_BACKUP ? 'manual' : 'schedule' },
     }));
   const rows = [...made, ...failed].toSorted(
     (one, other) => Date.parse(other.Time.time) - Date.parse(one.Time.time),
   );
   return { rows, problems };
-}
-
-function shortId({ id }: BackupMessage): string {
-  return id.slice(0, 8);
 }
 
 function pointOf(backup: BackupMessage): Omit<PointInTime, 'wayBack'> {

@@ -18,7 +18,8 @@ import { costOf, maxHoldMsOf } from '../../../snapshots/cli/front.js';
 import type { BackupsMessage } from '../../admin-routes.js';
 import { labelOf } from '../../findings.js';
 import { type FallbackKind, fallbackKindOf } from '../fallback.js';
-import { BACKUP_KINDS, historyOf, listRuns } from './history.js';
+import { BACKUP_KINDS } from '../../runs.js';
+import { historyOf, listRuns } from './history.js';
 import { backupsOf, factsOn, listRepositories, listSchedules, rehearsalOf } from './schedules.js';
 
 const LAST_BACKUP = { title: 'Last backup', isColumn: true, isFact: true };

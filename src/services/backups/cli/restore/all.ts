@@ -6,7 +6,7 @@ import { table } from '../../../../cli/output/table.js';
 import { splitLines } from '../../../../lib/text.js';
 import type { RestorePlan, RestoreRequest } from '../../restore/restore-requests.js';
 import type { restorationJson } from '../json.js';
-import { READ_TIMEOUT_MS } from './time-limit.js';
+import { READ_TIMEOUT_MS } from '../time-limits.js';
 
 export type RestoreOutput = Output<JsonOf<typeof restorationJson>>;
 

@@ -18,7 +18,7 @@ import { describePlace } from '../../../projects/cli/front.js';
 import type { Backup, SavedPlace } from '../../format.js';
 import type { ProjectBackup, RestorePlan } from '../../restore/restore-requests.js';
 import { destinationOf, type FileChoices } from './compose-files.js';
-import { READ_TIMEOUT_MS } from './time-limit.js';
+import { READ_TIMEOUT_MS } from '../time-limits.js';
 import { hasFiles, isDisk, isResumed } from '../../restore/project/staging.js';
 
 /** A directory, a single file or a local volume that comes back. */

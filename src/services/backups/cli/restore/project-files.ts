@@ -8,7 +8,7 @@ import { describeTime } from '../../../../cli/point-in-time.js';
 import type { FileListing } from '../../restore/browsing.js';
 import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { copyOut, withFile } from '../files.js';
-import { READ_TIMEOUT_MS } from './time-limit.js';
+import { READ_TIMEOUT_MS } from '../time-limits.js';
 import type { restorationJson } from '../json.js';
 import type { JsonOf } from '../../../../cli/json/shape.js';
 

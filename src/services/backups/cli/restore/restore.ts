@@ -34,14 +34,11 @@ import { restoreFromSnapshot } from '../versions.js';
 import { copyFiles, findFiles } from './project-files.js';
 import { commandOf, type RestoreOptions, requestOf } from './request.js';
 import { restoreAll, type RestoreOutput } from './all.js';
-import { READ_TIMEOUT_MS } from './time-limit.js';
+import { READ_TIMEOUT_MS, TRANSFER_TIMEOUT_MS } from '../time-limits.js';
 import { findMountpoints } from '../../restore/project/mountpoints.js';
 import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
 import type { restorationJson } from '../json.js';
 import type { JsonOf } from '../../../../cli/json/shape.js';
-
-/** A large volume over a slow line takes days. */
-const RESTORE_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
 /** A project whose files can be written. */
 interface PlannedProject {
@@ -318,7 +315,7 @@ class Restore {
     const printError = (line: string) => {
       this.#context.printError(`${target}: ${line}`);
     };
-    const ended = await followOperation({ ...this.#context, printError }, operation, RESTORE_TIMEOUT_MS);
+    const ended = await followOperation({ ...this.#context, printError }, operation, TRANSFER_TIMEOUT_MS);
     this.#restored.push(target);
     this.#notes.push(...ended.remarks);
   }

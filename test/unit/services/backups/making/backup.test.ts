@@ -155,7 +155,9 @@ it('saves a volume although a flood of snapshots hides its earlier backups, and 
   cluster.restic.before = (method) => {
     if (method === 'list') throw new RepositoryError('too many backups', 'it has too many');
   };
-  expect((await cluster.backUp('db')).notes).toEqual(['a loss of files would not be noticed: it has too many']);
+  expect((await cluster.backUp('db')).notes).toEqual([
+    'a loss of files would not be noticed: it has too many',
+  ]);
 });
 
 it('uses the repository of the volume unless the request names one, and rejects a missing one at once', async () => {

@@ -9,7 +9,7 @@ import { WorkQueue } from '../../../../../src/lib/work-queue.js';
 import type { Protection } from '../../../../../src/services/projects/model/state.js';
 import {
   changeSummary,
-  createProjectSummaries,
+  ProjectSummaries,
   type ProjectBackupSummary,
 } from '../../../../../src/services/backups/projects/summaries.js';
 import { chooseBackups } from '../../../../../src/services/backups/restore/choice.js';
@@ -106,7 +106,7 @@ const lastIdOf = (cluster: BackupCluster, type: string) =>
 
 async function report(cluster: BackupCluster, changes: Partial<ProjectBackupSummary>): Promise<void> {
   const { cache } = cluster.plugin('one').deps.records;
-  const summaries = createProjectSummaries({ node: 'one', ownState: cluster.memory, cache });
+  const summaries = new ProjectSummaries({ node: 'one', ownState: cluster.memory, cache });
   const [project] = cluster.trackings.get('one')!.reports.owners();
   await changeSummary(ctx, { node: 'one', summaries }, project!, (now) => ({ ...now, ...changes }));
 }
