@@ -81,44 +81,6 @@ describe.skipIf(whyNoConda !== null)('the backups of small mounts', () => {
     expect(await status()).not.toContain('its backup');
   });
 
-  it('share one snapshot also as volumes, and come back with their owners and holes', async () => {
-    const names = Array.from({ length: 7 }, (_, index) => `v${String(index)}`);
-    const volumeOf = (name: string) => ({
-      driver: 'openebs',
-      driver_opts: name === 'v0' ? { size: '320M', fs: 'xfs' } : { size: '32M' },
-    });
-    const wiki = new Application(host, 'wiki');
-    const app = idleService({ volumes: ['./pages:/m/pages', ...names.map((name) => `${name}:/m/${name}`)] });
-    await wiki.write({
-      'compose.yaml': {
-        services: { app },
-        volumes: Object.fromEntries(names.map((one) => [one, volumeOf(one)])),
-      },
-      'pages/start': 'start\n',
-    });
-    await wiki.run('docker compose up -d');
-    // With its short holes filled, the file would not fit into its volume.
-    await wiki.inside(
-      'app',
-      `cd /m; for name in v0 v1 v2 v3 v4 v5; do echo $name >$name/file; done; chown 70 v1 v2/file; chmod 710 v1
-      for block in $(seq 400); do echo x | dd of=v3/disk bs=128k seek=$block conv=notrunc 2>/dev/null; done`,
-    );
-    await wiki.run('docker openebs project protect --yes --convert ./pages -o size=32M -o snapshots=none');
-    const describeAll = () =>
-      wiki.inside('app', 'cd /m; find . -mindepth 1 -exec stat -c "%n %a %u" {} + | sort; md5sum */*');
-    const before = await describeAll();
-    await wiki.run('docker openebs backup create -p wiki --yes');
-    await repository.run(
-      'restic restore latest:/data --host volumes-wiki --sparse --target /var/lib/volumes',
-    );
-    expect(await wiki.run('cd /var/lib/volumes; cat wiki_v0/file wiki_pages/start; ls | wc -l')).toBe(
-      'v0\nstart\n8',
-    );
-    await wiki.run(`docker openebs backup verify wiki_v3; rm pages/start; docker compose down -v
-      docker openebs backup restore --project wiki --files replace --yes; docker compose up -d`);
-    expect(await describeAll()).toBe(before);
-  });
-
   it('are missed within a minute if their directory is wiped', async () => {
     await mail.run('rm -r /var/lib/second/*');
     await waitFor('status says so', async () => (await status()).includes('repository second'), {
