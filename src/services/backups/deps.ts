@@ -23,8 +23,8 @@ export interface BackupDeps extends Core {
   readonly allowed: AllowedRepositories;
   readonly integrity: Integrity;
   readonly savedFiles: SavedFiles;
-  /** By project (making/turns.ts). */
-  readonly turns: KeyedMutex;
+  /** By project (making/container-lock.ts). */
+  readonly containerLocks: KeyedMutex;
   readonly reports: Reports;
   readonly summaries: ProjectSummaries;
   /** For how long a scheduled backup may hold writers. */

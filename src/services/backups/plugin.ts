@@ -131,7 +131,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
     allowed,
     integrity: new Integrity({ restic, repositories, reports }),
     savedFiles: new SavedFiles(),
-    turns: new KeyedMutex(),
+    containerLocks: new KeyedMutex(),
     reports,
     summaries: new ProjectSummaries(core),
     maxHoldMs: settingOf(core.config, maxHoldSetting),

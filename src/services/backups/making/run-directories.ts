@@ -18,7 +18,7 @@ import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
 import type { RunState } from './run-state.js';
 import { groupsOf, mayBeCausedByPlace, saveGroup } from './sharing.js';
-import { inTurn } from './turns.js';
+import { withContainerLock } from './container-lock.js';
 
 /** Returns null for a directory that needs no backup now. */
 export type PositionOf = (directory: string) => SeriesPosition | null;
@@ -42,11 +42,11 @@ export async function uploadDirectories(
     for (const group of groupsOf(places, small, MIN_SHARING))
       uploaded.push(...(await uploadGroup(ctx, run, { ...read, inspected }, group, positionOf)));
   };
-  let { places: held } = await inTurn(ctx, run, currentHold);
+  let { places: held } = await withContainerLock(ctx, run, currentHold);
   if (held.length > 0) {
     // Neither a stopped database nor the run for another repository must wait for a lock in this one.
     await run.deps.restic.awaitUnlocked(ctx, await run.repositoryForHostFiles(ctx));
-    held = await inTurn(ctx, run, async () => {
+    held = await withContainerLock(ctx, run, async () => {
       const { labeled, places, stopped } = await currentHold();
       await run.save(ctx, { holdsDirectories: true });
       for (const user of labeled) await runCommand(ctx, run.deps, user, 'pre');

@@ -27,7 +27,7 @@ import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
 import type { Listing, RunState } from './run-state.js';
 import { groupsOf, mayBeCausedByPlace } from './sharing.js';
-import { inTurn } from './turns.js';
+import { withContainerLock } from './container-lock.js';
 import { allocatedBytesOf, findDockerFacts, type Upload, uploadCopy, uploadHere } from './upload.js';
 
 export interface RunVolume {
@@ -61,7 +61,7 @@ export async function uploadVolumes(
   earlier: Listing,
 ): Promise<[string, Backup[]]> {
   await using stack = new AsyncDisposableStack();
-  const { records, snapshot } = await inTurn(ctx, run, async () => {
+  const { records, snapshot } = await withContainerLock(ctx, run, async () => {
     await run.operation.reserve(ctx);
     const complete = await Promise.all(volumes.map(({ key }) => fetchComplete(ctx, run, key)));
     const taken = stack.use(await takeSnapshot(ctx, run, complete));

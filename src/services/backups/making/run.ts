@@ -19,7 +19,7 @@ import { type ReadProject, readProject } from './projects.js';
 import { type PositionOf, releaseDirectories, uploadDirectories } from './run-directories.js';
 import type { Listing, RunState } from './run-state.js';
 import { releaseVolumes, type RunVolume, uploadVolumes } from './run-volumes.js';
-import { inTurn } from './turns.js';
+import { withContainerLock } from './container-lock.js';
 import { filesOfProject, listExisting } from './upload.js';
 import { rejectVanishedFiles } from './vanished-files.js';
 
@@ -176,7 +176,7 @@ async function readUnlessFailing(
   try {
     const repository = await run.repositoryForHostFiles(ctx);
     // Containers that another run has stopped would make it look broken.
-    const read = await inTurn(ctx, run, () => readProject(ctx, run.deps, project));
+    const read = await withContainerLock(ctx, run, () => readProject(ctx, run.deps, project));
     if (run.operation.parameters.allowsMissingFiles === true) return read;
     await run.note(ctx, await rejectVanishedFiles(ctx, run.deps, repository, read, earlier));
     return read;

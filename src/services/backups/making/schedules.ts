@@ -10,7 +10,7 @@
  *   differ, the backup could be repeated endlessly.
  * - A host that was off makes one backup, not all that it has missed.
  * - A project has a run and a pause after failures for each of its repositories. No run waits for one into
- *   another repository, except for its turn with the containers (turns.ts).
+ *   another repository, except for the lock of the containers (container-lock.ts).
  * - The schedule of a project comes from the files of this host, because any host can write a record.
  */
 import type { Parent } from '../../../cluster/state/operation-record.js';
@@ -30,7 +30,7 @@ import { failureOf } from '../summary.js';
 import { isProjectDue, mayBeDue, repositoryOf, unfollowedChangeOf } from './due.js';
 import { outdatedVolumesOf, partsOf, passOnSchedule } from './project-volumes.js';
 import { canRunBackups, type ScheduledBackups } from './scheduled-backups.js';
-import { runningBackupsOf } from './turns.js';
+import { runningBackupsOf } from './container-lock.js';
 
 /** A subject that needs a run. */
 interface Due {

@@ -146,7 +146,7 @@ export class BackupCluster extends UndoCluster {
         ...parts,
         clusterId: 'cluster',
         savedFiles: new SavedFiles(),
-        turns: new KeyedMutex(),
+        containerLocks: new KeyedMutex(),
         state: this.memory,
         restic: stub<BackupDeps['restic']>({
           list: (caller, repository) => this.restic.list(caller, repository),

@@ -1,8 +1,8 @@
 /**
- * The runs of a project upload side by side, one for each repository. They take turns only for what concerns
- * its containers.
+ * The runs of a project upload side by side, one for each repository. They need this lock only for what
+ * concerns its containers.
  *
- * INVARIANT: during its turn, no other run has stopped a container of the project, or is between its
+ * INVARIANT: while a run has the lock, no other one has stopped a container of the project, or is between its
  * commands. Otherwise that one could start a database whose files this one is reading.
  */
 import type { OperationRecord } from '../../../cluster/state/records.js';
@@ -14,14 +14,18 @@ import { backupCheckpoint, type BackupParameters, backupParameters, type RunStat
 
 const POLL_MS = 500;
 
-/** Runs `work` in the turn of this run. Without a project, the reservation of its volume is enough. */
-export function inTurn<Result>(ctx: Ctx, run: RunState, work: () => Promise<Result>): Promise<Result> {
+/** Runs `work` with the lock of the run's project. A single volume needs only its reservation. */
+export function withContainerLock<Result>(
+  ctx: Ctx,
+  run: RunState,
+  work: () => Promise<Result>,
+): Promise<Result> {
   const { deps, operation } = run;
   const { project } = operation.parameters;
   if (project === undefined) return work();
   const isInTheWay = (other: OperationRecord) => other.id !== operation.id && holdsContainers(other);
-  return deps.turns.run(project, ctx.signal, async () => {
-    // A run that has failed, was canceled or has crashed starts its containers after its turn.
+  return deps.containerLocks.run(project, ctx.signal, async () => {
+    // A run that has failed, was canceled or has crashed starts its containers without the lock.
     while ((await runningBackupsOf(ctx, deps, project)).some(isInTheWay)) await sleep(POLL_MS, ctx.signal);
     return work();
   });
