@@ -184,6 +184,21 @@ made_in_debian() {
     printf '%s\n' "$result"
 }
 
+# image_base: prints the folder with the Debian packages of the data-plane image.
+image_base() { made_in_debian plugin/build/base/image.sh plugin/build/base/own-apt.sh; }
+
+# in_parallel COMMAND...: runs the commands at once, without their output, and fails after the end of all if one has failed.
+in_parallel() {
+    jobs=
+    for job; do
+        "$job" >/dev/null &
+        jobs="$jobs $!"
+    done
+    failed=0
+    for job in $jobs; do wait "$job" || failed=1; done
+    return $failed
+}
+
 # compiled: prints the folder with the compiled C programs and libraries, for the image and for the plugin.
 compiled() {
     # shellcheck disable=SC2046 # one word per file: no name contains a space

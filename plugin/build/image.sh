@@ -22,7 +22,7 @@ fi
 
 [ -e "$top/plugin/roles/openebs-role" ] || die 'plugin/roles/openebs-role, the entry point of the image, is missing' \
     'restore it: git checkout plugin/roles/openebs-role'
-base=$(made_in_debian plugin/build/base/image.sh plugin/build/base/own-apt.sh)
+base=$(image_base)
 libraries=$(compiled)
 say "image: building $reference"
 rm -rf "$build/image.hash" "$tree.new"

@@ -4,24 +4,6 @@
 . "$(dirname "$0")/../lib.sh"
 
 lock_build
-"$top/plugin/build/image.sh"
-"$top/plugin/build/cli.sh" script
-
-rootfs=$build/plugin/rootfs
-
-[ -e "$top/config.json" ] || die 'config.json, the description of the plugin, is missing' 'restore it: git checkout config.json'
-[ -e "$top/node_modules/.package-lock.json" ] || die 'the npm packages are not installed' 'run: npm ci'
-
-commit=$(source_commit)
-plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $commit $(hash_of src config.json package.json package-lock.json \
-    tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh plugin/build/cli.sh plugin/release/uninstall.sh \
-    docs/troubleshooting.md docs/recovery.md)")
-
-if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
-    say "plugin: $shown_build/plugin is up to date"
-    check_size plugin "$rootfs" "$plugin_limit_mb"
-    exit 0
-fi
 
 # production_modules: prints the folder with the npm packages that the plugin needs at run time; installs them if necessary.
 production_modules() {
@@ -86,7 +68,31 @@ try_command() {
     rm -r "$alone"
 }
 
-base=$(made_in_debian plugin/build/base/plugin.sh)
+plugin_base() { made_in_debian plugin/build/base/plugin.sh; }
+
+rootfs=$build/plugin/rootfs
+
+[ -e "$top/config.json" ] || die 'config.json, the description of the plugin, is missing' 'restore it: git checkout config.json'
+[ -e "$top/node_modules/.package-lock.json" ] || die 'the npm packages are not installed' 'run: npm ci'
+
+# On a new machine these take most of the time, and each uses one processor.
+emulate
+in_parallel image_base compiled plugin_base production_modules
+"$top/plugin/build/image.sh"
+"$top/plugin/build/cli.sh" script
+
+commit=$(source_commit)
+plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $commit $(hash_of src config.json package.json package-lock.json \
+    tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh plugin/build/cli.sh plugin/release/uninstall.sh \
+    docs/troubleshooting.md docs/recovery.md)")
+
+if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
+    say "plugin: $shown_build/plugin is up to date"
+    check_size plugin "$rootfs" "$plugin_limit_mb"
+    exit 0
+fi
+
+base=$(plugin_base)
 programs=$(compiled)
 modules=$(production_modules)
 node=$(linux_node)
