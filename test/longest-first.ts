@@ -2,7 +2,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /**
  * The order of the projects in `make test`. The tests with real servers come first: they mostly wait, while
- * the build needs the processors, and lab hosts would delay their leases. The many short unit tests fill the
+ * the lint needs the processors, and lab hosts would delay their leases. The many short unit tests fill the
  * workers while the last hosts run.
  */
 const PROJECTS = ['integration', 'contract', 'quick', 'unit'];
@@ -27,9 +27,15 @@ const LONGEST = [
   'quick/data.test.ts',
   'quick/cli.test.ts',
   'unit/remedies.test.ts',
-  'unit/volumes/requests/local-service.test.ts',
-  'unit/volumes/crash-model.test.ts',
   'unit/services/projects/project-service.test.ts',
+  'unit/services/copies/update.test.ts',
+  'unit/services/backups/projects/repositories.test.ts',
+  'unit/services/projects/move.test.ts',
+  'unit/services/projects/losses.test.ts',
+  'unit/services/projects/protection/protection.test.ts',
+  'unit/services/copies/copies.test.ts',
+  'unit/services/projects/protection/originals.test.ts',
+  'unit/services/imports/import.test.ts',
   // These wait for real timers, so the processors would be idle if they came last.
   'unit/dataplane/roles/role-container.test.ts',
   'unit/cluster/docker-api/lookup.test.ts',

@@ -13,7 +13,7 @@ const hosts = {
  * The projects of `make test` share one pool, so they need the same number of workers. Their tests wait half
  * of the time, so it is more than a small machine has processors.
  */
-const maxWorkers = 5;
+const maxWorkers = 6;
 
 /** With isolation, each file would spend a second of processor time on loading the same modules again. */
 const withoutHosts = {

@@ -571,6 +571,7 @@ export const parts: readonly Part[] = [
   {
     name: 'exhaustive',
     covers: [
+      'src/admin/status/',
       'src/operations/',
       'src/volumes/',
       'src/services/',

@@ -5,9 +5,8 @@
  * as with SIGKILL.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, statSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
@@ -58,10 +57,8 @@ import { KnownCopiedFiles } from '../../src/docker/copied-files.js';
 import type { OwnEvent, OwnEvents } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import type { ServicePlugin } from '../../src/services/service.js';
+import { MEMORY_DIRECTORY } from '../support/memory-directory.js';
 import { stub } from '../support/stub.js';
-
-/** A sync costs nothing in a file system that is in memory. */
-const MEMORY_DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
 const log = createLog('silent');
 export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };

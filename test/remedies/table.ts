@@ -3,7 +3,7 @@ import { globSync } from 'node:fs';
 import type { CommandCode } from '../../src/lib/finding-codes.js';
 import type { Choices, Hosts } from './follow.js';
 
-/** A state that hosts in memory can make. `make test` makes it once for each remedy. */
+/** A state that hosts in memory can make. The test makes it once for each remedy. */
 export interface MemoryRow {
   readonly code: CommandCode;
   /** Names the state in the title of the test. */

@@ -16,6 +16,11 @@ export function isInSample(index: number): boolean {
   return isExhaustive || index % 4 === 0;
 }
 
+/** Returns the cases of a table that are to run. */
+export function sampleOf<Case>(cases: readonly Case[]): Case[] {
+  return cases.filter((_case, index) => isInSample(index));
+}
+
 /** Declares a test that only the campaign runs. It stays in a file of `make test` to share its set-up. */
 export function furtherTest(title: string, work: () => Promise<void>): void {
   if (isExhaustive) test(title, work);

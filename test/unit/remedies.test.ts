@@ -5,6 +5,7 @@ import { commandLineOf } from '../../src/lib/remedy.js';
 import { findingCodes } from '../reference/codes.js';
 import { follow, untilFound } from '../remedies/follow.js';
 import { loadRows } from '../remedies/table.js';
+import { sampleOf } from '../support/exhaustive.js';
 
 const rows = await loadRows();
 const POLLING = { timeout: 30_000, interval: 100 };
@@ -36,7 +37,7 @@ describe('the list of codes', () => {
   });
 });
 
-for (const row of rows.filter((one) => 'make' in one))
+for (const row of sampleOf(rows.filter((one) => 'make' in one)))
   for (const [index, remedy] of row.remedies.entries())
     it(`${row.code} ${row.when}: "${remedy}" ends it`, { timeout: 120_000 }, async () => {
       const { hosts, ...choices } = await row.make(remedy);

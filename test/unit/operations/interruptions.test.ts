@@ -228,7 +228,11 @@ async function expectRecovery(
 const titled = rows.map((row) => [row.kind + (row.variant ?? ''), row] as const);
 
 describe.each(titled)('the %s', { timeout: 300_000 }, (_title, row) => {
-  it.each(Object.entries(FAULTS))('recovers from %s at each fail point', async (_name, fault) => {
+  // Cancellations need many runs.
+  const faults = Object.entries(FAULTS).filter(
+    ([, { cancels }]) => !cancels || isInSample(rows.indexOf(row)),
+  );
+  it.each(faults)('recovers from %s at each fail point', async (_name, fault) => {
     const visited = new Set<string>();
     while (!(await interrupt(row, fault, visited)));
   });

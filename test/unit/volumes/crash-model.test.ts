@@ -4,7 +4,7 @@ import { type AccessMode, accessModes } from '../../../src/config/values.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';
-import { runsOf } from '../../support/exhaustive.js';
+import { runsOf, sampleOf } from '../../support/exhaustive.js';
 
 let host: VolumeHost;
 let accessMode: AccessMode;
@@ -158,7 +158,7 @@ describe.each(accessModes)('a process that dies (access: %s)', (mode) => {
     async (operation) => {
       const points = await pointsOf(operation);
       expect(points).toEqual(expect.arrayContaining([...expected[operation]]));
-      for (const [at, point] of points.entries()) {
+      for (const [at, point] of sampleOf([...points.entries()])) {
         await live(new Map([[operation, [at]]])).catch((reason: unknown) => {
           throw new Error(`killed ${point} (the ${String(at)}th of ${operation})`, { cause: reason });
         });

@@ -1,5 +1,4 @@
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
@@ -21,6 +20,8 @@ import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js
 import { createFakeDataPlane, fakeDevice, type FakeDataPlane } from '../../../fakes/data-plane.js';
 import { engineWith, volumeDeps } from '../../../fakes/volume-deps.js';
 import { eventually } from '../../../support/eventually.js';
+import { sampleOf } from '../../../support/exhaustive.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 import { stub } from '../../../support/stub.js';
 
 const log = createLog('silent');
@@ -50,7 +51,7 @@ let targetAddress = '0.0.0.0';
 const unavailableMs = new Map<string, number>();
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'service-'));
+  directory = mkdtempSync(join(MEMORY_DIRECTORY, 'service-'));
   memory = createMemoryState();
   plane = createFakeDataPlane();
   stateDown = false;
@@ -1253,7 +1254,7 @@ describe('a plugin that dies', () => {
     ),
   );
 
-  it.each(cases)(
+  it.each(sampleOf(cases))(
     'during %s, %s step %i, leaves a state that the next start completes or undoes',
     async (story, when, effect) => {
       const dying = await start();
