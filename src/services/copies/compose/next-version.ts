@@ -8,6 +8,7 @@ import { inDependencyOrder, type SavedContainer, type SavedImage } from '../../.
 import type { HostConfig } from '../../../docker/shapes.js';
 import { writeEntries } from '../../../docker/tar.js';
 import { AppError } from '../../../errors.js';
+import type { FileRights } from '../../../lib/files.js';
 import { asList, asObject, asText, type JsonObject, only } from '../../../lib/json.js';
 import { plain } from '../../../lib/text.js';
 import type { Origin } from '../origin.js';
@@ -153,18 +154,30 @@ interface ServiceFile {
   readonly target: string;
   readonly file: string;
   readonly content: string;
+  /** They count only for a content. */
+  readonly rights: FileRights;
 }
 
 function filesOf({ model, service }: NextService): ServiceFile[] {
   return Object.entries(FILE_KINDS).flatMap(([kind, directory]) =>
     asList(service[kind])
       .map(asObject)
-      .map(({ source, target }) => {
+      .map((grant) => {
+        const { source, target } = grant;
         const { content, file } = asObject(asObject(model[kind])[asText(source)]);
         const inContainer = path.resolve(directory, asText(target ?? source));
-        return { target: inContainer, file: asText(file), content: asText(content) };
+        return { target: inContainer, file: asText(file), content: asText(content), rights: rightsOf(grant) };
       }),
   );
+}
+
+/** Compose prints a mode as octal digits, or in older versions as a number. */
+function rightsOf({ gid = 0, mode = 0o444, uid = 0 }: JsonObject): FileRights {
+  return {
+    mode: typeof mode === 'string' ? parseInt(mode, 8) : Number(mode),
+    uid: Number(uid),
+    gid: Number(gid),
+  };
 }
 
 function fileMountsOf(next: NextService): SpecMounts {
@@ -174,11 +187,14 @@ function fileMountsOf(next: NextService): SpecMounts {
 }
 
 function copiedFilesOf(next: NextService): SavedContainer['copiedFiles'] {
-  const entry = { type: 'file', mode: 0o444, uid: 0, gid: 0, mtime: new Date(), linkname: null };
+  const entry = { type: 'file', mtime: new Date(), linkname: null };
   return filesOf(next)
     .filter(({ file }) => file === '')
-    .map(({ content, target }) => {
-      const item = { entry: { ...entry, name: path.basename(target) }, content: Buffer.from(content) };
+    .map(({ content, rights, target }) => {
+      const item = {
+        entry: { ...entry, ...rights, name: path.basename(target) },
+        content: Buffer.from(content),
+      };
       return { path: target, base64: writeEntries([item]).toString('base64') };
     });
 }

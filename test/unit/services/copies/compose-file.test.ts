@@ -226,6 +226,18 @@ it('writes only to its own places', async () => {
   expect(file.volumes['staging_db-abcd1234']).toEqual({ external: true });
 });
 
+it.each([
+  [{}, { mode: 0o444, uid: 0, gid: 0 }],
+  [{ mode: '0555' }, { mode: 0o555, uid: 0, gid: 0 }],
+  [
+    { mode: 0o400, uid: '999', gid: '70' },
+    { mode: 0o400, uid: 999, gid: 70 },
+  ],
+])('gives a secret without a file the rights %j', async (given, rights) => {
+  const { plan } = await copyOf({ web: { secrets: [{ source: 'token', ...given }] } });
+  expect(plan.trees).toMatchObject([{ items: [{ entry: rights }] }]);
+});
+
 it('does not get the sockets in the volume of another project', async () => {
   const volumes = [{ type: 'volume', source: 'shared', target: '/var/run/postgresql' }];
   expect((await copyOf({ web: { volumes } })).mounts).toEqual([expect.stringMatching(/^empty-/)]);
