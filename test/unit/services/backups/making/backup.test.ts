@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { PathMounts } from '../../../../../src/volumes/paths/path-mounts.js';
 import { AllowedRepositories } from '../../../../../src/services/backups/restic/allowed-repositories.js';
 import {
   identityOf,
@@ -157,6 +158,18 @@ it('saves a volume although a flood of snapshots hides its earlier backups, and 
   };
   expect((await cluster.backUp('db')).notes).toEqual([
     'a loss of files would not be noticed: it has too many',
+  ]);
+});
+
+it('names a disk that is mounted inside of the path of a volume', async () => {
+  const cluster = await start();
+  const disks = [{ mountpoint: '/srv/shop/data/films', blocker: null }];
+  const spy = vi.spyOn(PathMounts.prototype, 'disksIn').mockResolvedValue(disks);
+  onTestFinished(() => {
+    spy.mockRestore();
+  });
+  expect((await cluster.backUp('db')).notes).toEqual([
+    'gap: no backup has /srv/shop/data/films, because it is another disk, which is mounted inside of volume db',
   ]);
 });
 

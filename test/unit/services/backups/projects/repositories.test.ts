@@ -1,6 +1,6 @@
 /** The project `shop` has the volume `db` and a directory, and the repositories `main` and `s3`. */
 import { describe, expect, it } from 'vitest';
-import { sleep } from '../../../../../src/lib/sleep.js';
+import { sleep, whenAborted } from '../../../../../src/lib/sleep.js';
 import { type Repository, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
@@ -244,4 +244,27 @@ it('starts no database while the run for the other repository reads its files', 
   expect(seen).toEqual([first, false, first, false, second, false, second, false]);
   expect(isRunning(hosts)).toBe(true);
   expect(new Set(hosts.restic.stored.map(({ backup }) => backup.health))).toEqual(new Set(['working']));
+});
+
+it('lets a run that was canceled start the database before the other one stops it again', async () => {
+  const hosts = await start({ database: 'PG_VERSION' });
+  const backUp = hosts.restic.backup.bind(hosts.restic);
+  const seen: unknown[] = [];
+  const reading = Promise.withResolvers<string>();
+  const docker = hosts.dockers.one;
+  const startContainer = docker.startContainer.bind(docker);
+  docker.startContainer = (...all) => sleep(150).then(() => startContainer(...all));
+  hosts.restic.backup = async (ctx, repository, request) => {
+    if (request.live?.mount.source !== MEDIA) return backUp(ctx, repository, request);
+    seen.push(isRunning(hosts));
+    reading.resolve(request.identity.run);
+    // The first one reads until it is canceled. During the second one, its cleanup has time.
+    await (seen.length === 1 ? whenAborted(ctx.signal) : sleep(400));
+    seen.push(isRunning(hosts));
+    return backUp(ctx, repository, request);
+  };
+  const creating = expect(hosts.openebs('backup create --project shop')).rejects.toThrow('was canceled');
+  await hosts.openebs(`operation cancel ${await reading.promise}`);
+  await creating;
+  expect([...seen, isRunning(hosts)]).toEqual([false, false, false, false, true]);
 });
