@@ -6,16 +6,16 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { readAcceptedSettings, saveAcceptedSettings } from './config/accepted-settings.js';
+import { identifyEngineRun } from './docker/engine-run.js';
 import { AppError } from './errors.js';
 import { armFailPoints } from './lib/fail-points.js';
 import { noteRejectedSettings } from './config/rejected-settings.js';
 import { sleep } from './lib/sleep.js';
 import { registerCommand, unregisterCommand } from './app/startup/command.js';
 import { mountDataDirectory } from './app/startup/data-directory.js';
-import { loadPlugins, loadServices, loadSettings } from './services/list.js';
-import type { BootTask } from './services/service.js';
+import { loadPlugins, loadSettings } from './services/list.js';
 import { createVolumeDriver } from './volumes/driver/server.js';
-import { pathBootTask } from './volumes/paths/boot.js';
+import { holdAtBoot } from './volumes/waiting/boot.js';
 
 /**
  * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volumes/driver/server.ts). The
@@ -81,10 +81,6 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   });
 }
 
-const services = await loadServices();
-const bootsOfServices = await Promise.all(services.flatMap((service) => service.boot?.() ?? []));
-const bootTasks: BootTask[] = [pathBootTask, ...bootsOfServices.map(({ boot }) => boot)];
-
 // New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable`
 // fail.
 const accepted = readAcceptedSettings(ACCEPTED_SETTINGS, env);
@@ -94,23 +90,20 @@ const { dataDirectory, dockerSocket, registersCommand } = accepted ?? (await rea
 void noteRejectedSettings(view, null).catch(() => undefined);
 // The start repeats this, and reports a failure.
 const mounting = mountDataDirectory(view, dataDirectory).catch(() => undefined);
-const booting = bootTasks.map((boot) => ({
-  purpose: boot.purpose,
-  done: mounting.then(() => boot.run(view, dockerSocket)),
-}));
+const holding = mounting.then(() => holdAtBoot(view, identifyEngineRun(view, dockerSocket)));
 const registering = registersCommand ? registerCommand(view, COMMAND) : unregisterCommand(view);
 const endsBy = (uptimeMs: number, ...work: Promise<void>[]) =>
   Promise.race([
     Promise.allSettled(work).then(() => true),
     sleep(Math.max(0, uptimeMs - performance.now())).then(() => false),
   ]);
-await endsBy(LISTEN_BY_MS, mounting, registering, ...booting.map(({ done }) => done));
+await endsBy(LISTEN_BY_MS, mounting, registering, holding);
 
 const driver = createVolumeDriver();
 await driver.listen(SOCKET);
 const startMs = Math.round(performance.now());
-// Loading the packages would take the remaining time away from a slow boot task.
-const isInTime = await Promise.all(booting.map(({ done }) => endsBy(LAST_TRY_MS, done)));
+// Loading the packages would take the remaining time away from a slow hold.
+const isHeldInTime = await endsBy(LAST_TRY_MS, holding);
 
 const { config, log } = await readSettings();
 log.info({ socket: SOCKET, startMs }, 'listening');
@@ -118,13 +111,11 @@ process.on('unhandledRejection', (err) => {
   log.fatal({ err }, 'unexpected error: the plugin stops, and the Docker engine restarts it');
   process.exit(70);
 });
-for (const [index, { purpose, done }] of booting.entries()) {
-  if (isInTime[index] !== true)
-    log.warn(`this host is too slow to ${purpose}: reduce its load during a boot`);
-  done.catch((err: unknown) => {
-    log.warn({ err }, `cannot ${purpose}`);
-  });
-}
+const PURPOSE = 'keep Docker from starting containers that lack their directories, or may have failed over';
+if (!isHeldInTime) log.warn(`this host is too slow to ${PURPOSE}: reduce its load during a boot`);
+holding.catch((err: unknown) => {
+  log.warn({ err }, `cannot ${PURPOSE}`);
+});
 registering.catch((reason: unknown) => {
   log.warn(AppError.from(reason).message);
 });

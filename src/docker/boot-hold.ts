@@ -16,23 +16,20 @@ import { unlessMissing } from '../lib/files.js';
 import { findHostRoot } from '../lib/host-root.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { few } from '../lib/text.js';
-import type { ContainerSpec } from './shapes.js';
+import { labelsOf, PROJECT_LABEL } from './container-labels.js';
+import type { StoppedContainer } from './container-state.js';
 
-/** Which containers of which engine. */
-export interface HoldQuery {
+/** Where the files of an engine are. */
+export interface EngineFiles {
   /** Converts a path on the host to the path in this process. */
   readonly view: (hostPath: string) => string;
   /** Docker's data directory on the host. */
   readonly dataRoot: string;
-  /** Gets the content of Docker's file for a container. */
-  readonly includes: (config: JsonObject) => boolean;
 }
 
-/** A container that the engine has not started because of the hold. */
-export interface HeldContainer {
-  readonly id: string;
-  readonly isManuallyStopped: boolean;
-}
+/** Chooses the containers to hold. */
+export type Includes = (container: Identity) => boolean;
+type Identity = Pick<StoppedContainer, 'binds' | 'name' | 'project'>;
 
 const CONFIG_FILE = 'config.v2.json';
 const FLAG = '"HasBeenStartedBefore":';
@@ -43,11 +40,11 @@ const FLAG = '"HasBeenStartedBefore":';
 const CLEARED = 'null';
 
 /** @throws `internal` if it has skipped files of an unknown format, after it has held the other containers */
-export async function holdContainers(query: HoldQuery): Promise<void> {
+export async function holdContainers(files: EngineFiles, includes: Includes): Promise<void> {
   const skipped: string[] = [];
-  for await (const { id, file } of configFiles(query, 'r+')) {
+  for await (const { id, file } of configFiles(files)) {
     if (file === null) skipped.push(id);
-    else if (file.config['HasBeenStartedBefore'] === true && query.includes(file.config)) {
+    else if (file.config['HasBeenStartedBefore'] === true && includes(identityOf(file.config))) {
       const at = positionOfFlag(file);
       if (at === null) skipped.push(id);
       else await file.handle.write(CLEARED, at);
@@ -60,34 +57,29 @@ export async function holdContainers(query: HoldQuery): Promise<void> {
     );
 }
 
-/** Returns the containers that were held at this or an earlier boot, and have not started since. */
-export async function findHeldContainers(query: HoldQuery): Promise<HeldContainer[]> {
-  const found: HeldContainer[] = [];
-  for await (const { id, file } of configFiles(query, 'r')) {
-    if (file === null) continue;
-    const { config } = file;
-    const hasRun = Date.parse(asText(asObject(config['State'])['StartedAt'])) > 0;
-    if (hasRun && config['HasBeenStartedBefore'] !== true && query.includes(config))
-      found.push({ id, isManuallyStopped: config['HasBeenManuallyStopped'] === true });
-  }
-  return found;
+/** Returns null unless the container was held at this or an earlier boot, and has not started since. */
+export async function readHold(
+  files: EngineFiles,
+  id: string,
+): Promise<{ readonly isManuallyStopped: boolean } | null> {
+  const config = await readContainerFile(files, id);
+  if (config === null || config['HasBeenStartedBefore'] === true) return null;
+  const hasRun = Date.parse(asText(asObject(config['State'])['StartedAt'])) > 0;
+  return hasRun ? { isManuallyStopped: config['HasBeenManuallyStopped'] === true } : null;
 }
 
 /**
  * True if a user or a program has stopped the container since its last start. Null if its file is missing, or
  * has an unknown format.
  */
-export async function isManuallyStopped(
-  query: Omit<HoldQuery, 'includes'>,
-  id: string,
-): Promise<boolean | null> {
-  const config = await readContainerFile(query, id);
+export async function isManuallyStopped(files: EngineFiles, id: string): Promise<boolean | null> {
+  const config = await readContainerFile(files, id);
   return config?.['HasBeenManuallyStopped'] === true;
 }
 
 /** Returns the content of Docker's file for a container. Null if it is missing, or has an unknown format. */
 export async function readContainerFile(
-  { dataRoot, view }: Omit<HoldQuery, 'includes'>,
+  { dataRoot, view }: EngineFiles,
   id: string,
 ): Promise<JsonObject | null> {
   const file = path.join(await findHostRoot(view), dataRoot, 'containers', id, CONFIG_FILE);
@@ -95,21 +87,23 @@ export async function readContainerFile(
   return hasKnownFormat(config, id) ? config : null;
 }
 
-/** True if the engine would have started the container, whatever its exit code. */
-export function wouldHaveStarted(spec: Pick<ContainerSpec, 'HostConfig'>, held: HeldContainer): boolean {
-  const policy = spec.HostConfig?.RestartPolicy?.Name;
-  return policy === 'always' || (policy === 'unless-stopped' && !held.isManuallyStopped);
+function identityOf(config: JsonObject): Identity {
+  return {
+    name: asText(config['Name']).replace('/', ''),
+    project: asText(labelsOf(config)[PROJECT_LABEL]),
+    binds: Object.values(asObject(config['MountPoints'])).map((point) => asText(asObject(point)['Source'])),
+  };
 }
 
 /** `file` is null if it is missing, or has an unknown format. */
-async function* configFiles(
-  { dataRoot, view }: HoldQuery,
-  flags: 'r' | 'r+',
-): AsyncGenerator<{ readonly id: string; readonly file: ConfigFile | null }> {
+async function* configFiles({
+  dataRoot,
+  view,
+}: EngineFiles): AsyncGenerator<{ readonly id: string; readonly file: ConfigFile | null }> {
   // Docker's data directory can be outside of what config.json mounts.
   const directory = path.join(await findHostRoot(view), dataRoot, 'containers');
   for (const id of (await unlessMissing(readdir(directory))) ?? []) {
-    await using handle = await unlessMissing(open(path.join(directory, id, CONFIG_FILE), flags));
+    await using handle = await unlessMissing(open(path.join(directory, id, CONFIG_FILE), 'r+'));
     const content = (await handle?.readFile()) ?? Buffer.alloc(0);
     const config = asObject(parseJson(content.toString()));
     yield { id, file: handle && hasKnownFormat(config, id) ? { handle, content, config } : null };

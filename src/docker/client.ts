@@ -19,6 +19,7 @@ import {
   type StoppedContainer,
 } from './container-state.js';
 import {
+  bindSourcesOf,
   type ListedContainer,
   type LocalVolume,
   nameOf,
@@ -212,6 +213,9 @@ export abstract class DockerClient {
     const found = await this.list(ctx, 'containers', { status: STOPPED });
     return found.filter(isOfUser).map((one) => ({
       id: one.Id,
+      name: nameOf(one),
+      project: one.Labels[PROJECT_LABEL] ?? '',
+      binds: bindSourcesOf(one),
       volumes: pluginVolumesOf(one),
       networks: Object.keys(one.NetworkSettings.Networks),
     }));

@@ -103,3 +103,14 @@ export async function hasOwnComposeLabels(container: unknown, inspectImage: Insp
   const inherited = labelsOf(image);
   return names.some((name) => labels[name] !== inherited[name]);
 }
+
+/**
+ * True if a container has the label of a project, or if the name is that of the container as a project of its
+ * own. The label may come from an image.
+ */
+export function belongsToProject(
+  { name, project }: { readonly name: string; readonly project: string },
+  wanted: string,
+): boolean {
+  return wanted === project || wanted === `${SINGLE_CONTAINER}${name}`;
+}

@@ -1,5 +1,6 @@
 /** What the inspection of a container says about its last start. */
-import { nameOf, pluginVolumesOf } from './containers.js';
+import { PROJECT_LABEL } from './container-labels.js';
+import { bindSourcesOf, nameOf, pluginVolumesOf } from './containers.js';
 import type { Container, HostConfig } from './shapes.js';
 
 /**
@@ -12,6 +13,11 @@ export type StartFailure = 'mount' | 'network' | 'dependency' | 'canceled';
 /** A container that does not run, as the engine lists it. */
 export interface StoppedContainer {
   readonly id: string;
+  readonly name: string;
+  /** The project in its label, which may come from its image; empty if it has none. */
+  readonly project: string;
+  /** The sources of its bind mounts. */
+  readonly binds: readonly string[];
   /** Names of its volumes, without those of the driver `local`. */
   readonly volumes: readonly string[];
   readonly networks: readonly string[];
@@ -19,7 +25,6 @@ export interface StoppedContainer {
 
 /** A container as `docker inspect` shows it. */
 export interface ContainerState extends StoppedContainer {
-  readonly name: string;
   /** starting: the engine is starting it, or waits for its next restart. running: also while it is paused. */
   readonly state: 'running' | 'starting' | 'stopped';
   readonly hasRestartPolicy: boolean;
@@ -95,6 +100,8 @@ export function containerStateOf(inspected: Container): ContainerState {
   return {
     id: Id,
     name: nameOf(inspected),
+    project: inspected.Config.Labels?.[PROJECT_LABEL] ?? '',
+    binds: bindSourcesOf(inspected),
     volumes: pluginVolumesOf(inspected),
     networks: Object.keys(inspected.NetworkSettings.Networks),
     state: stateOf(State),

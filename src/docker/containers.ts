@@ -68,6 +68,11 @@ export function pluginVolumesOf({ Mounts }: Pick<Container, 'Mounts'>): string[]
   return volumesOf(Mounts, (driver) => driver !== 'local');
 }
 
+/** The sources of a container's bind mounts. */
+export function bindSourcesOf({ Mounts }: Pick<Container, 'Mounts'>): string[] {
+  return Mounts.filter(({ Type }) => Type === 'bind').map(({ Source }) => Source);
+}
+
 /** The sorted names of a container's volumes whose driver is wanted. */
 function volumesOf(mounts: Mounts, isWanted: (driver: string) => boolean): string[] {
   const own = mounts.flatMap(({ Name = '', Driver = '' }) =>

@@ -3,7 +3,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { unlessAborted } from '../lib/sleep.js';
-import { type HoldQuery, readContainerFile } from './boot-hold.js';
+import { type EngineFiles, readContainerFile } from './boot-hold.js';
 import { isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { CephImage, type CephImageLocation } from './ceph-image.js';
 import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
@@ -28,7 +28,7 @@ export function createEngine(
   socketPath: string,
   packed: PackedImage,
   ceph: CephImageLocation | null = null,
-  view?: HoldQuery['view'],
+  view?: EngineFiles['view'],
 ): Engine {
   return new HostEngine(openEngine(socketPath), packed, ceph, view);
 }
@@ -39,10 +39,15 @@ class HostEngine extends HttpDockerClient {
   readonly #docker: Docker;
   readonly #image: OwnImage;
   readonly #own: OwnContainers;
-  readonly #view: HoldQuery['view'] | undefined;
+  readonly #view: EngineFiles['view'] | undefined;
   #dataRoot: string | undefined;
 
-  constructor(docker: Docker, packed: PackedImage, ceph: CephImageLocation | null, view?: HoldQuery['view']) {
+  constructor(
+    docker: Docker,
+    packed: PackedImage,
+    ceph: CephImageLocation | null,
+    view?: EngineFiles['view'],
+  ) {
     super(docker);
     this.#view = view;
     const cephImage = new CephImage(docker, ceph);

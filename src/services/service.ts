@@ -20,7 +20,6 @@ import type { ClusterExtension } from '../cluster/extension.js';
 export interface Service {
   /** The name of its folder. */
   readonly name: string;
-  readonly boot?: () => Promise<{ readonly boot: BootTask }>;
   /** The build adds them to config.json. An invalid value makes `docker plugin enable` fail. */
   readonly settings?: () => Promise<{ readonly settings: readonly Setting<unknown>[] }>;
   /** The codes of its findings. The docs are generated from them. */
@@ -28,16 +27,6 @@ export interface Service {
   readonly plugin: () => Promise<{ readonly plugin: ServicePlugin }>;
   /** The only part that is bundled into the command. */
   readonly cli?: () => Promise<{ readonly cli: CliExtension }>;
-}
-
-/**
- * Work that must be done before the plugin listens, because a starting engine then loads its containers. The
- * engine waits only some seconds, so the file of this task must not import a package.
- */
-export interface BootTask {
-  /** Completes the warnings "cannot ..." and "this host is too slow to ...". */
-  readonly purpose: string;
-  run(view: (hostPath: string) => string, dockerSocket: string): Promise<void>;
 }
 
 /** The part of a service that runs in the plugin. `Api` is what it offers to the services after it. */

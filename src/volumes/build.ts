@@ -393,6 +393,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     vsmIdleMs: config.vsmIdleMs,
     isImportingImage: () => engine.imageState() === 'importing',
     isDeviceInUse,
+    engineRun: () => identifyEngineRun(parts.paths.view, config.dockerSocket),
     background: ctx,
   };
 }

@@ -61,6 +61,8 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly targets: Targets;
   readonly access: Access;
   readonly isDeviceInUse: IsDeviceInUse;
+  /** Returns a text that changes when the engine restarts. */
+  readonly engineRun: () => string;
   readonly sensors: Sensors;
   readonly fileSystems: FileSystems;
   readonly grower: Grower;

@@ -93,7 +93,6 @@ export function noPathMounts(): PathMounts {
     all: () => [],
     problems: () => [],
     start: () => undefined,
-    leaveToService: () => undefined,
     blockerOf: () => Promise.resolve(null),
     findParents: () => Promise.resolve([]),
     findWaiting: () => Promise.resolve([]),

@@ -205,6 +205,9 @@ export class PluginCluster extends UndoCluster implements Hosts {
         const item = { kind: 'event', event } as const;
         parts.lateReleases.onEvent(item);
         parts.pathMounts.onEvent(item);
+        parts.waiting.onEvent(item);
+        // The plugin has a timer for this.
+        if (parts.pathMounts.all().length > 0) void parts.waiting.check(life);
         for (const service of services) service.onDockerEvent?.(item);
         return Promise.resolve();
       });

@@ -35,7 +35,7 @@ export class StartingEngine {
 
   /** What the plugin gets: the queries of the real client, on top of this engine. */
   client(): VolumeDeps['engine'] {
-    const requests: Pick<DockerClient, 'list' | 'inspect' | 'startContainer'> = {
+    const requests: Pick<DockerClient, 'list' | 'inspect' | 'startContainer' | 'restartContainer'> = {
       list: (_ctx, collection, filters) => {
         this.calls.push('list');
         const found = [...this.containers.values()]
@@ -53,6 +53,11 @@ export class StartingEngine {
         this.calls.push(`start ${name}`);
         if (this.hanging.has(name)) await unlessAborted(new Promise(() => undefined), signal);
         if (!(await this.start(name))) throw new AppError('internal', `cannot start container ${name}`);
+      },
+      restartContainer: async (_ctx, name) => {
+        this.calls.push(`restart ${name}`);
+        await this.stop(name);
+        if (!(await this.start(name))) throw new AppError('internal', `cannot restart container ${name}`);
       },
     };
     const ofHost = { answers: () => Promise.resolve(true), mountsOf: () => Promise.resolve(1) };

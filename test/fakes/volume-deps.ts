@@ -61,6 +61,7 @@ export function volumeDeps(
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),
+    engineRun: () => 'engine',
     fileSystems: plane.fileSystems,
     grower: plane.grower,
     balloons: stub({ mounted: () => Promise.resolve(), unmounted: () => undefined }),

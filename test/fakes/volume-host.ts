@@ -306,6 +306,8 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       inspect: (caller, collection, key) => engine().inspect(caller, collection, key),
       userContainers: (caller) => engine().userContainers(caller),
       runningUsers: (caller, volumes) => engine().runningUsers(caller, volumes),
+      stoppedContainers: (caller) =>
+        pathList.all().length > 0 ? engine().stoppedContainers(caller) : Promise.resolve([]),
       followersOf: (caller, containers) => engine().followersOf(caller, containers),
       restartContainer: (caller, id) => engine().restartContainer(caller, id),
       startContainer: (caller, id) =>

@@ -17,7 +17,7 @@ it('nothing that main.ts loads before it listens leads to a package', async () =
     metafile: true,
     write: false,
   });
-  const loaded = new Set(['src/main.ts', ...globSync('src/services/*/{index,boot}.ts')]);
+  const loaded = new Set(['src/main.ts', ...globSync('src/services/*/index.ts')]);
   for (const file of loaded)
     for (const { kind, path } of metafile.inputs[file]?.imports ?? [])
       if (kind === 'import-statement') loaded.add(path);

@@ -26,6 +26,7 @@ const migrations: Readonly<Record<string, readonly Migration[]>> = {
   'standby bundle': [fromFirstBuild(renamed('bundle', 'definition'))],
   suspension: [fromFirstBuild(withDefault({ unmounted: [] }))],
   'host networks': [fromFirstBuild(withDefault({ connected: [] }))],
+  'boot hold': [fromFirstBuild(withDefault({ paths: [] }))],
   'project originals': [intoField('originals')],
   'file digests': [intoField('digests')],
   'copy speeds': [intoField('pools')],

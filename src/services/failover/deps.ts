@@ -3,14 +3,12 @@ import type { Core } from '../core.js';
 import type { Projects } from '../projects/front.js';
 import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
-import type { BootHold } from './takeover/boot-hold.js';
 
 /** The core, and the objects that the parts of this service share. They write only through `ownState`. */
 export interface FailoverDeps extends Core {
   readonly projects: Projects;
   readonly failovers: FailoverRecords;
   readonly bundles: ReceivedBundles;
-  readonly bootHold: BootHold;
   /**
    * True if `project protect` has asked for the failover of this project, whose containers mount these
    * volumes.
@@ -25,7 +23,5 @@ export interface FailoverDeps extends Core {
   // Tests replace these probes of the host.
   /** Resolves with true if a volume stalls, and only the other host reaches the host that stores it. */
   readonly isCutOffFromTarget: (ctx: Ctx, volumeId: string, other: string) => Promise<boolean>;
-  /** Returns a text that changes when the engine restarts. */
-  readonly engineRun: () => string;
   readonly freeMemoryBytes: () => number;
 }

@@ -2,7 +2,6 @@ import type { Service } from '../service.js';
 
 export const service: Service = {
   name: 'failover',
-  boot: () => import('./boot.js'),
   settings: () => import('./settings.js'),
   codes: () => import('./finding-codes.js'),
   plugin: () => import('./plugin.js'),

@@ -1,6 +1,5 @@
 import path from 'node:path';
 import { freemem } from 'node:os';
-import { identifyEngineRun } from '../../docker/engine-run.js';
 import { projectsPlugin, type ProjectRecord } from '../projects/front.js';
 import type { ServicePlugin } from '../service.js';
 import { failoverRoutes } from './admin-routes.js';
@@ -10,7 +9,6 @@ import { createProjectExtension, isAskedByProtection } from './project-extension
 import type { FailoverDeps } from './deps.js';
 import { Preparation } from './standby/preparation.js';
 import { FailoverRecords } from './records.js';
-import { BootHold } from './takeover/boot-hold.js';
 import { planFailover, requestFailover } from './takeover/request.js';
 import { moveHooks } from './takeover/moves.js';
 import { Clients } from './clients/clients.js';
@@ -47,8 +45,6 @@ export const plugin: ServicePlugin<Preparation> = {
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
       isAskedByProtection: (name, volumes) => isAskedByProtection(trustedProjects(), { name, node, volumes }),
-      bootHold: new BootHold(paths.view),
-      engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
       isSettled: (name) => takeovers.isSettled(name),
       isCutOffFromTarget: (caller, id, other) => isCutOffFromTarget(caller, core, id, other),
       freeMemoryBytes: freemem,
@@ -80,7 +76,7 @@ export const plugin: ServicePlugin<Preparation> = {
         plan: (name) => planFailover(deps, name),
         request: (name) => requestFailover(ctx, deps, name),
       }),
-      problems: () => ({ ...takeovers.problems(), ...clients.problems() }),
+      problems: () => clients.problems(),
       onDockerEvent(item) {
         preparation.onEvent(item);
         clients.onEvent(item);

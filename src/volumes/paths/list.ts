@@ -1,6 +1,6 @@
 /**
  * Which volume belongs at which path of this host. Only root on this host adds an entry, so the list is a
- * file, and no record. It imports no package, because the boot reads it.
+ * file, and no record. It imports no package, because the boot uses it.
  */
 import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -26,8 +26,10 @@ export interface PathMount {
   readonly renamedFrom?: string | undefined;
 }
 
+export type NamedPath = Pick<PathMount, 'named' | 'path'>;
+
 export interface StoredPathList {
-  /** Docker's data directory on the host. */
+  /** Docker's data directory on the host. A volume that is mounted below it has not been renamed. */
   readonly dataRoot: string;
   readonly mounts: readonly PathMount[];
 }
@@ -59,8 +61,13 @@ export async function readPathList(file: string): Promise<StoredPathList> {
 }
 
 /** True if a container that binds this source gets the volume, or a part of it. */
-export function isInMount(source: string, { named, path }: PathMount): boolean {
+export function isInMount(source: string, { named, path }: NamedPath): boolean {
   return isWithin(source, path) || isWithin(source, named);
+}
+
+/** True if this source of a bind mount is a parent of the path, such as `/srv` in a backup tool. */
+export function isAboveMount(source: string, { named, path }: NamedPath): boolean {
+  return [path, named].some((one) => one !== source && isWithin(one, source));
 }
 
 /** The list in memory. Each change is on the disk before it counts. */

@@ -13,9 +13,9 @@ import type { Ctx } from '../../context.js';
 import type { InnerDisk } from '../../dataplane/mounts/inner-disks.js';
 import type { StreamItem } from '../../docker/docker-event.js';
 import { PROJECT_LABEL } from '../../docker/container-labels.js';
-import { boundPathsOf } from '../../docker/container-spec.js';
+import { boundPathsOf, projectOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import { nameOf } from '../../docker/containers.js';
+import { bindSourcesOf, nameOf } from '../../docker/containers.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -25,8 +25,7 @@ import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import type { LocalVolumeService } from '../requests/local-service.js';
 import { PATH_MOUNT_ID } from '../using/mount-counts.js';
-import { bindSourcesOf, isAboveMount, PathContainers, type StaleContainer } from './containers.js';
-import type { PathMount } from './list.js';
+import { isAboveMount, type NamedPath, type PathMount } from './list.js';
 import { revoke } from './revocation.js';
 import { notMounted, notRestarted, renamed } from './findings.js';
 import type { Finding } from '../../lib/finding.js';
@@ -37,36 +36,25 @@ const [ALL_PATHS, ALL_CONTAINERS] = ['all paths', 'all containers'];
 const CHECK_MS = 20_000;
 /** One restart of a container then serves all volumes that are mounted together. */
 const RESTART_AFTER_MS = 1000;
-/** The engine lists no container as running while it starts that one, possibly on the guard. */
-const SECOND_LOOK_MS = 10_000;
 const BACKOFF = { minMs: 500, maxMs: 10_000, factor: 1.5 };
 
 export class PathMounts {
   readonly #deps: ConnectedDeps;
   readonly #service: LocalVolumeService;
-  readonly #containers: PathContainers;
   readonly #locks = new KeyedMutex();
   readonly #queue: WorkQueue;
   /** Null until `start`. */
   #isSuspended: ((volume: string) => boolean) | null = null;
   /** By volume: why it is not mounted. */
   readonly #failures = new Map<string, string>();
-  /**
-   * The volumes whose containers may be waiting, because no operation has unmounted them. Each has a new
-   * token from the last time that it was added, so that a check which began earlier does not remove it.
-   */
-  readonly #awaited = new Map<string, symbol>();
   /** The volumes whose initiator has got a stop signal, probably from an engine that stops. */
   readonly #stopping = new Set<string>();
   /** By volume: the problem for which it was last mounted again. */
   readonly #remountedFor = new Map<string, string>();
-  #stale: readonly StaleContainer[] = [];
-  #lastMountMs = performance.now();
 
   constructor(deps: ConnectedDeps, service: LocalVolumeService) {
     this.#deps = deps;
     this.#service = service;
-    this.#containers = new PathContainers(deps);
     this.#queue = new WorkQueue(deps.background, {
       what: 'mount a volume at its path',
       run: (key) => this.#run(deps.background, key),
@@ -84,20 +72,9 @@ export class PathMounts {
    */
   start(isSuspended: (volume: string) => boolean): void {
     this.#isSuspended = isSuspended;
-    for (const { volume } of this.#deps.pathList.all()) {
-      this.#awaited.set(volume, Symbol());
-      this.#queue.add(volume);
-    }
-    if (this.#awaited.size > 0) this.#queue.addAfter(ALL_CONTAINERS, RESTART_AFTER_MS);
+    for (const { volume } of this.all()) this.#queue.add(volume);
+    if (this.all().length > 0) this.#queue.addAfter(ALL_CONTAINERS, RESTART_AFTER_MS);
     this.#queue.addAfter(ALL_PATHS, CHECK_MS);
-  }
-
-  /**
-   * Lets a service hold projects that may run on another host. Only a call or a running container then
-   * mounts their paths, and the service starts their containers after a boot.
-   */
-  leaveToService(isHeld: (mount: PathMount) => boolean): void {
-    this.#containers.isHeldByService = isHeld;
   }
 
   /** Checks the path of a volume soon. */
@@ -111,9 +88,7 @@ export class PathMounts {
     // The remedy for most problems of a volume begins with a stop of its containers.
     if (action === 'die') for (const volume of this.#deps.work.problems.keys()) this.check(volume);
     const hasPath = this.all().some(({ project }) => project === attributes[PROJECT_LABEL]);
-    const wasStale = this.#stale.some(({ name }) => name === attributes['name']);
-    if (action === 'create' ? hasPath : wasStale && ['start', 'die'].includes(action))
-      this.#queue.add(ALL_CONTAINERS);
+    if (action === 'create' && hasPath) this.#queue.add(ALL_CONTAINERS);
   }
 
   /** Answers from memory. */
@@ -122,11 +97,15 @@ export class PathMounts {
       const failure = this.#failures.get(mount.volume);
       return [...(failure === undefined ? [] : [notMounted(mount, failure)]), ...renamed(mount)];
     });
-    return [...ofPaths, ...this.#stale.map(({ mount, name }) => notRestarted(mount, name))];
+    const ofContainers = this.#deps.waiting.notRestarted().flatMap(({ lackingPaths = [], name }) => {
+      const mount = lackingPaths.find(({ volume }) => this.#deps.pathList.of(volume));
+      return mount ? notRestarted(mount, name) : [];
+    });
+    return [...ofPaths, ...ofContainers];
   }
 
   /** Returns the names of the running containers that mount a parent of one of these directories. */
-  async findParents(ctx: Ctx, directories: readonly Pick<PathMount, 'named' | 'path'>[]): Promise<string[]> {
+  async findParents(ctx: Ctx, directories: readonly NamedPath[]): Promise<string[]> {
     const running = await this.#deps.engine.userContainers(ctx);
     const listed = await this.#deps.engine.list(ctx, 'containers', { status: ['running'] });
     return listed
@@ -138,12 +117,8 @@ export class PathMounts {
   }
 
   /** Returns the IDs of the stopped containers that the plugin is about to start, as after a boot. */
-  async findWaiting(ctx: Ctx): Promise<string[]> {
-    const awaited = this.all().filter(
-      ({ volume }) => this.#isSuspended === null || this.#awaited.has(volume),
-    );
-    if (awaited.length === 0) return [];
-    return (await this.#containers.findWaiting(ctx, awaited)).map(({ Id }) => Id);
+  findWaiting(ctx: Ctx): Promise<string[]> {
+    return this.#deps.waiting.findMissedStarts(ctx);
   }
 
   /** Returns the paths of this host. */
@@ -214,6 +189,7 @@ export class PathMounts {
       await pathList.put(mount);
       await pathList.checkLinks((named, path) => pathMounter.leadsTo(named, path));
       await failPoint('after a path is listed');
+      await this.#deps.waiting.holds.save();
       this.#queue.addAfter(mount.volume, RESTART_AFTER_MS);
       this.#queue.addAfter(ALL_PATHS, CHECK_MS);
     });
@@ -247,8 +223,8 @@ export class PathMounts {
   }
 
   /**
-   * Frees a volume that has a path. It is mounted again soon, unless an operation has suspended it, or a
-   * service holds its project.
+   * Frees a volume that has a path. It is mounted again soon, unless an operation has suspended it, or
+   * its project is left to failover.
    * @throws `in_use`
    */
   unmount(ctx: Ctx, volume: string): Promise<void> {
@@ -264,7 +240,7 @@ export class PathMounts {
       if (!this.#deps.pathList.of(volume)) return;
       await this.#unmount(ctx, volume);
       await this.#deps.pathList.delete(volume);
-      this.#stale = this.#stale.filter(({ mount }) => mount.volume !== volume);
+      await this.#deps.waiting.holds.save();
     });
   }
 
@@ -290,28 +266,29 @@ export class PathMounts {
   }
 
   async #checkContainers(ctx: Ctx): Promise<NextRun> {
-    const { counts, engine, pathList, pathMounter } = this.#deps;
+    const { engine, pathList, waiting } = this.#deps;
     if (!(await engine.answers(ctx))) return 'retry';
     await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
-    const awaited = new Map(this.#awaited);
-    const mounted = await pathMounter.observe();
-    // The driver's mount comes before that at the path, without which no container can start.
-    const ready = pathList
-      .all()
-      .filter(
-        ({ id, path, volume }) => awaited.has(volume) && counts.hasPathMount(id) && mounted.isBound(id, path),
-      );
-    await this.#containers.followNames(ctx);
-    this.#stale = await this.#containers.restartStale(ctx);
-    if (ready.length > 0) await this.#containers.startWaiting(ctx, ready);
-    for (const { volume } of ready)
-      if (this.#awaited.get(volume) === awaited.get(volume)) this.#awaited.delete(volume);
-    if (performance.now() - this.#lastMountMs < SECOND_LOOK_MS) return SECOND_LOOK_MS;
-    return this.#stale.length > 0 ? CHECK_MS : null;
+    await this.#followNames(ctx);
+    void waiting.checkNow(ctx);
+    return null;
+  }
+
+  /** Compose names a path as its user has reached the directory, so each `up` can use another link. */
+  async #followNames(ctx: Ctx): Promise<void> {
+    const { engine, pathList, pathMounter } = this.#deps;
+    const all = await engine.list(ctx, 'containers');
+    for (const mount of pathList.all()) {
+      const sources = all.filter((one) => projectOf(one) === mount.project).flatMap(bindSourcesOf);
+      if (sources.some((source) => isWithin(source, mount.named))) continue;
+      for (const named of new Set(sources))
+        if (await pathMounter.leadsTo(named, mount.path)) await pathList.rename(mount.volume, named);
+    }
   }
 
   async #keepMounted(ctx: Ctx, name: string): Promise<NextRun> {
-    const { counts, engine, pathList, records } = this.#deps;
+    const { counts, engine, pathList, records, waiting } = this.#deps;
+    await waiting.holds.loaded;
     const mount = pathList.of(name);
     if (mount === undefined || this.#isSuspended?.(name) === true) {
       this.#failures.delete(name);
@@ -325,11 +302,11 @@ export class PathMounts {
     if (!(await engine.answers(ctx))) return 'retry';
     if (
       !counts.hasPathMount(mount.id) &&
-      this.#containers.isHeldByService(mount) &&
+      waiting.holds.isLeftToFailover(mount) &&
       (await engine.runningUsers(ctx, [name])).length === 0
     ) {
       this.#failures.delete(name);
-      this.#awaited.set(name, Symbol());
+      waiting.holds.awaitPath(name);
       return 'retry';
     }
     const volume = records.readableVolume(name);
@@ -337,9 +314,9 @@ export class PathMounts {
     try {
       if (counts.hasPathMount(mount.id)) await this.#releaseIfFailed(ctx, mount);
       else if (volume?.id === mount.id) await this.#finishRevocation(ctx, volume, mount);
-      if (await this.#mount(ctx, name)) this.#awaited.set(name, Symbol());
+      if (await this.#mount(ctx, name)) waiting.holds.awaitPath(name);
     } catch (reason) {
-      this.#awaited.set(name, Symbol());
+      waiting.holds.awaitPath(name);
       this.#failures.set(name, AppError.from(reason).message);
       throw reason;
     }
@@ -390,12 +367,11 @@ export class PathMounts {
         if (!isFirst) await work.converge(ctx, name);
         await failPoint('before a path is mounted');
         await pathMounter.bind(ctx, id, path);
-        this.#containers.noteMount(name);
+        this.#deps.waiting.holds.noteMount(name);
         ctx.log.info({ volume: name, path }, 'volume mounted at its path');
       });
     this.#failures.delete(name);
     if (wasBound && !isFirst) return false;
-    this.#lastMountMs = performance.now();
     this.#queue.addAfter(ALL_CONTAINERS, RESTART_AFTER_MS);
     return true;
   }

@@ -11,7 +11,28 @@ import { Format } from '../../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { FailedStart } from './verdicts.js';
+
+/** What the plugin knows about a failed start beyond the engine's error. */
+export interface FailedStart {
+  /**
+   * This time and the error are those of the `ContainerState`. Together they distinguish this failure from a
+   * later one.
+   */
+  readonly startedAtMs: number;
+  readonly error: string;
+  /**
+   * Why the container does not wait: `refused` if another host had the volume, `stopped` if the user has
+   * stopped it since.
+   */
+  readonly end: 'refused' | 'stopped' | null;
+  /** Volume ID -> `lastUseElsewhere` at the time of the failure, where that is known. */
+  readonly uses: Readonly<Record<string, number>>;
+  /**
+   * Volume name -> ID of the volume that the container waits for, where that is known. Null: there was no
+   * such volume.
+   */
+  readonly volumeIds: Readonly<Record<string, string | null>>;
+}
 
 /** A mount that this process has failed. Docker does not say for which container it was. */
 export interface FailedMount {
@@ -110,7 +131,7 @@ export class FailedStarts {
   }
 
   /**
-   * Reads the file at the first call. Without it, the verdicts follow from the engine and the records alone.
+   * Reads the file at the first call. Without it, the plan follows from the engine and the records alone.
    */
   async load({ log }: Ctx): Promise<void> {
     if (this.#saved !== null) return;

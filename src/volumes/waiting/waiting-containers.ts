@@ -1,46 +1,40 @@
 /**
- * Starts the containers that wait for a volume (verdicts.ts), and reports them. Docker does not retry a start
- * that has failed.
+ * Observes the containers of this host, and follows the plan for them (plan.ts). Docker does not retry a
+ * start that has failed, and knows nothing of paths, failover or dead devices.
  *
  * INVARIANTS
- * - The engine and the records determine which containers wait. Events and failed mounts only say when to
- *   poll.
- * - A container starts only after a fresh inspection, and after its volumes' records were read from shared
- *   state. Without shared state it starts only if the lock of the backing file or the target would reject an
- *   outdated attachment.
- * - No start waits for another one.
+ * - The engine and the records determine the plan. Events and failed mounts only say when to poll.
+ * - A step begins only after a fresh inspection.
  */
 import path from 'node:path';
-import { type Ctx, withDeadline } from '../../context.js';
-import type { ContainerState } from '../../docker/container-state.js';
+import type { Ctx } from '../../context.js';
+import { belongsToProject } from '../../docker/container-labels.js';
 import { driverErrorOf } from '../../docker/start-errors.js';
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
-import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { ContainerProblem } from '../../cluster/state/node-records.js';
-import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Converger } from '../converge/converge.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';
-import { lastUseElsewhere, isStoredOn } from '../records/volume.js';
+import { lastUseElsewhere } from '../records/volume.js';
 import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
-import { findDeadDeviceUsers } from './dead-device-users.js';
+import type { Evidence, ObservedContainer, PathCondition } from './evidence.js';
+import { Executor, volumesOf } from './executor.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
+import { BootHolds, type HoldsDeps } from './holds.js';
 import { type InspectionResult, Inspection } from './inspection.js';
-import {
-  awaitedNetworksOf,
-  type Evidence,
-  pluginVolumeNames,
-  type ContainerVerdict,
-  containerVerdictOf,
-} from './verdicts.js';
+import { describeDeath, pathsOf, planContainers, type Step } from './plan.js';
+import { findBrokenContainers } from './running.js';
 
-interface Deps extends Pick<
-  VolumeDeps,
-  'node' | 'duplicate' | 'isBeingTakenDown' | 'engine' | 'paths' | 'records' | 'liveness' | 'background'
-> {
+interface Deps
+  extends HoldsDeps, Pick<VolumeDeps, 'node' | 'duplicate' | 'isBeingTakenDown' | 'records' | 'liveness'> {
   readonly converger: Converger;
   readonly work: VolumeWork;
+}
+
+interface Observation extends InspectionResult {
+  readonly paths: readonly PathCondition[];
+  readonly broken: readonly ObservedContainer[];
 }
 
 /**
@@ -52,24 +46,23 @@ const POLL_MS = 15_000;
 const WATCH_MS = 60_000;
 /** Otherwise it polls this often, for failures that give no hint, such as a mount during a join. */
 const SLOW_POLL_MS = 600_000;
-const FETCH_MS = 3000;
-/** The pause grows slowly, so that it adds only about a quarter to the time for which a service was down. */
-const BACKOFF = { minMs: 5000, maxMs: 300_000, factor: 1.25 };
+const RETRY_MS = 5000;
 /** These limits keep the host's record in etcd small. */
 const [MAX_REPORTED, MAX_CHARACTERS] = [200, 400];
-/** Docker's events that can end a wait, or the use of a dead device. */
+/** Docker's events that can end a wait, or the use of a lost volume. */
 const ACTIONS = ['start', 'stop', 'die', 'destroy', 'update', 'rename'];
 
-/** Polls for waiting containers when an event suggests that there is one, and starts those that are ready. */
+/** Polls when an event suggests that a container needs a step. */
 export class WaitingContainers {
+  readonly holds: BootHolds;
   readonly #deps: Deps;
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
-  #inspected: InspectionResult = { containers: new Map(), stopped: [] };
-  /** This field and the next have container IDs as keys. */
+  readonly #executor: Executor;
+  #observed: Observation = { containers: new Map(), stopped: [], paths: [], broken: [] };
+  #plan: readonly Step[] = [];
+  /** By container ID. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
-  readonly #starts: WorkQueue;
-  #deadDeviceUsers: readonly ContainerProblem[] = [];
   #isPolling = false;
   #pollAtMs = 0;
   #watchUntilMs = 0;
@@ -78,14 +71,17 @@ export class WaitingContainers {
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    this.holds = new BootHolds(deps);
     this.#failedStarts = new FailedStarts(deps.paths.view(path.join(deps.paths.cache, 'failed-starts.json')));
-    this.#inspection = new Inspection(deps.engine);
-    this.#starts = new WorkQueue(deps.background, {
-      what: 'start a container that waits for its volumes',
-      run: (id) => this.#start(deps.background, id),
-      backoff: BACKOFF,
-      // A retry needs a fresh inspection too, so `check` begins it.
-      isPolled: true,
+    this.#inspection = new Inspection(deps);
+    this.#executor = new Executor({
+      ...deps,
+      evidence: () => this.#evidence(),
+      startHeld: async (ctx, containers) => this.holds.failover?.start(ctx, containers),
+      onEnd: (id) => {
+        this.#failedStarts.noteOwnStart(id);
+        this.#pollAtMs = 0;
+      },
     });
     deps.converger.using.deadDevices.onDeath = () => {
       this.#watch();
@@ -97,9 +93,25 @@ export class WaitingContainers {
    * memory.
    */
   problems(): ContainerProblem[] {
-    const all = [...this.#deadDeviceUsers, ...this.#problems.values()];
     const isHeldBack = ({ kind }: ContainerProblem) => Number(kind === 'held back');
+    const all = [...this.#problems.values()];
     return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MAX_REPORTED);
+  }
+
+  /** Returns the running containers that the plugin does not restart, although they have lost a volume. */
+  notRestarted(): ObservedContainer[] {
+    return this.#plan.flatMap(({ action, container }) =>
+      action === 'report' && container.state === 'running' ? container : [],
+    );
+  }
+
+  /** Returns the IDs of the stopped containers that would run if their paths had been mounted all the time. */
+  async findMissedStarts(ctx: Ctx): Promise<string[]> {
+    await this.holds.loaded;
+    const paths = (await this.holds.observePaths()).filter(({ isAwaited }) => isAwaited);
+    if (paths.length === 0) return [];
+    const { stopped } = await this.#inspection.run(ctx, { ...this.#evidence(), paths }, new Set());
+    return stopped.filter((one) => one.missedStart && pathsOf(one, { paths }).length > 0).map(({ id }) => id);
   }
 
   /** Lets containers also wait for these networks. */
@@ -143,7 +155,8 @@ export class WaitingContainers {
     const { action, actorId } = event;
     if (action === 'stop') this.#failedStarts.noteStop(actorId, timeMsOf(event));
     if (!ACTIONS.includes(action)) return;
-    const isKnown = this.#problems.has(actorId) || this.#failedStarts.notes.has(actorId);
+    const isKnown =
+      this.#plan.some(({ container }) => container.id === actorId) || this.#failedStarts.notes.has(actorId);
     if (isKnown || this.#expectsChange()) this.#pollAtMs = 0;
   }
 
@@ -154,27 +167,32 @@ export class WaitingContainers {
     if (this.#failedStarts.notes.has(id)) this.#pollAtMs = 0;
   }
 
+  /** Like `check`, after a condition has changed. */
+  checkNow(ctx: Ctx): Promise<void> {
+    this.#watch();
+    return this.check(ctx);
+  }
+
   /**
-   * Starts the containers that are ready. A timer calls this often, also while an earlier call still waits
-   * for its starts. It does nothing while no container waits and nothing happens.
+   * Carries out the steps that are due. A timer calls this often, also while an earlier call still waits for
+   * its steps. It does nothing while no container waits and nothing happens.
    */
   async check(ctx: Ctx): Promise<void> {
     if (this.#isPolling || this.#deps.isBeingTakenDown()) return;
-    if (this.#judge().length === 0 && performance.now() < this.#pollAtMs) return;
+    void this.holds.save();
+    if (!this.#replan() && performance.now() < this.#pollAtMs) return;
     this.#isPolling = true;
     try {
       if (!(await this.#deps.engine.answers(ctx))) return;
       await this.#poll(ctx);
     } catch (err) {
-      this.#pollAtMs = performance.now() + BACKOFF.minMs;
+      this.#pollAtMs = performance.now() + RETRY_MS;
       ctx.log.debug({ err }, 'cannot find the containers that wait for their volumes: retrying');
       return;
     } finally {
       this.#isPolling = false;
     }
-    const due = this.#judge();
-    for (const id of due) this.#starts.add(id);
-    await Promise.all(due.map((id) => this.#starts.untilIdle(id)));
+    await this.#executor.runDue();
   }
 
   #watch(): void {
@@ -185,151 +203,116 @@ export class WaitingContainers {
   async #poll(ctx: Ctx): Promise<void> {
     // This comes first, so that a hint during this poll causes another one.
     this.#pollAtMs = Infinity;
-    await this.#failedStarts.load(ctx);
-    const known = this.#evidence();
-    this.#inspected = await this.#inspection.run(ctx, {
-      mayWait: (container) =>
-        pluginVolumeNames(container, known).length + awaitedNetworksOf(container, known).length > 0,
-      noted: new Set(this.#failedStarts.notes.keys()),
-      starting: this.#starts.running,
-    });
+    await Promise.all([this.#failedStarts.load(ctx), this.holds.loaded]);
+    const paths = await this.holds.observePaths();
+    const busy = this.#executor.running();
+    const inspected = await this.#inspection.run(ctx, { ...this.#evidence(), paths }, busy);
+    const broken = await findBrokenContainers(ctx, this.#deps, paths, busy);
+    this.#observed = { ...inspected, paths, broken };
     await this.#updateNotes(ctx);
-    const users = await findDeadDeviceUsers(ctx, this.#deps);
-    this.#report(this.#problems, users);
-    this.#pollAtMs = Math.min(this.#pollAtMs, performance.now() + this.#nextPollMs());
+    this.#replan();
+    this.#releaseHolds();
+    this.#pollAtMs = Math.min(this.#pollAtMs, performance.now() + this.#nextPollMs(busy));
   }
 
-  #nextPollMs(): number {
-    const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
-    // The engine still shows a container as restarting for a moment after it has given up.
-    if (failed.some(({ id, state }) => state === 'starting' && !this.#starts.running.has(id))) return 0;
+  #nextPollMs(busy: ReadonlySet<string>): number {
+    if (this.#undecided().some(({ id }) => !busy.has(id))) return 0;
     return this.#expectsChange() || performance.now() < this.#watchUntilMs ? POLL_MS : SLOW_POLL_MS;
   }
 
-  /**
-   * Returns true if a container waits or has a dead device. One that is held back can stay so for months, and
-   * must not keep the host busy.
-   */
+  /** A container that is held back can stay so for months, and must not keep the host busy. */
   #expectsChange(): boolean {
-    return this.problems().some(({ kind }) => kind !== 'held back');
+    return this.notRestarted().length > 0 || this.problems().some(({ kind }) => kind !== 'held back');
   }
 
   async #updateNotes(ctx: Ctx): Promise<void> {
-    const { stopped } = this.#inspected;
-    const evidence = this.#evidence();
+    const { stopped } = this.#observed;
     for (const container of stopped) if (container.state === 'stopped') this.#failedStarts.update(container);
-    const kept = new Set<string>();
-    for (const container of stopped) {
-      const waits = this.#noteVerdict(container, evidence);
-      // These keep their notes even without a verdict: the container may get a restart policy, or the records
-      // may be incomplete.
-      const mayWaitLater = container.failure === 'mount' || container.failure === 'canceled';
-      if (waits || mayWaitLater || container.state === 'starting') kept.add(container.id);
+    // These keep their notes even without a step: the container may get a restart policy, or the records may
+    // be incomplete.
+    const mayWaitLater = ({ failure, state }: ObservedContainer) =>
+      failure === 'mount' || failure === 'canceled' || state === 'starting';
+    const kept = new Set(stopped.filter(mayWaitLater).map(({ id }) => id));
+    const evidence = this.#evidence();
+    for (const { action, container } of planContainers(stopped, evidence)) {
+      if (container.failure === null || (action === 'report' && container.failure !== 'mount')) continue;
+      // One that is only reported needs a note too. Otherwise another container's failure could count as its
+      // own.
+      this.#failedStarts.noteWaiting(container, action === 'report' ? [] : volumesOf(container, evidence));
+      kept.add(container.id);
     }
     await this.#failedStarts.keepOnly(ctx, kept);
   }
 
-  /**
-   * Returns true if the container waits. A container that is held back needs a note too. Otherwise another
-   * container's failure could count as its own.
-   */
-  #noteVerdict(container: ContainerState, evidence: Evidence): boolean {
-    const verdict = containerVerdictOf(container, evidence);
-    if (!verdict) return false;
-    const waits = verdict.kind !== 'held back';
-    if (waits) this.#failedStarts.noteWaiting(container, volumesOf(container, evidence));
-    else if (container.failure === 'mount') this.#failedStarts.noteWaiting(container, []);
-    return waits;
-  }
-
-  #evidence(): Evidence {
-    const { node, records, liveness } = this.#deps;
-    const volumes = new Map(records.volumes().map((volume) => [volume.name, volume]));
-    const { containers } = this.#inspected;
-    return {
-      node,
-      records,
-      liveness,
-      volumes,
-      containers,
-      failedStarts: this.#failedStarts.notes,
-      networks: this.#networks,
-    };
-  }
-
-  /**
-   * Applies the current records to the last inspection. Returns the IDs of the containers whose start is due.
-   */
-  #judge(): string[] {
-    const failed = this.#inspected.stopped.filter(({ failure }) => failure !== null);
-    if (failed.length + this.#problems.size === 0) return [];
-    const evidence = this.#evidence();
-    const problems = new Map<string, ContainerProblem>();
-    const ready: string[] = [];
-    const retried = new Set<string>();
-    for (const container of failed) {
-      const verdict = containerVerdictOf(container, evidence);
-      const problem = verdict ? problemOf(container, verdict) : this.#problemWhileStarting(container);
-      if (problem) problems.set(container.id, problem);
-      if (verdict?.kind === 'ready') ready.push(container.id);
-      if (problem && (verdict === null || verdict.kind === 'ready')) retried.add(container.id);
-    }
-    // Resets the backoff of a container that now waits for something else, so that it starts at once when
-    // that is resolved.
-    this.#starts.keepOnly((id) => retried.has(id) || this.#starts.running.has(id));
-    this.#report(problems, this.#deadDeviceUsers);
-    return isDuplicateNode(this.#deps) ? [] : ready.filter((id) => !this.#starts.has(id));
-  }
-
-  /** A container waits until its start has succeeded. */
-  #problemWhileStarting({ id, state }: ContainerState): ContainerProblem | undefined {
-    return state === 'starting' ? this.#problems.get(id) : undefined;
-  }
-
-  #report(
-    problems: ReadonlyMap<string, ContainerProblem>,
-    deadDeviceUsers: readonly ContainerProblem[],
-  ): void {
-    const before = JSON.stringify(this.problems());
-    this.#problems = problems;
-    this.#deadDeviceUsers = deadDeviceUsers;
-    // An idle host does not compare its report with its record, so this has to count as a change.
-    if (JSON.stringify(this.problems()) !== before) this.#deps.work.changes.note();
-  }
-
-  /** Starts a container if it is still ready by the latest records. Never throws. */
-  async #start(ctx: Ctx, id: string): Promise<NextRun> {
-    const container = this.#inspected.stopped.find((one) => one.id === id);
-    if (!container) return null;
-    const { name } = container;
-    try {
-      await Promise.all(volumesOf(container, this.#evidence()).map((volume) => this.#refresh(ctx, volume)));
-      if (containerVerdictOf(container, this.#evidence())?.kind !== 'ready') return null;
-      await this.#deps.engine.startContainer(ctx, id);
-      ctx.log.info({ container: name }, 'started a container that was waiting for its volumes');
-      return null;
-    } catch (err) {
-      const level = this.#starts.retriesOf(id) ? 'debug' : 'warn';
-      ctx.log[level](
-        { container: name, err },
-        'cannot start a container that waits for its volumes: retrying',
-      );
-      return 'retry';
-    } finally {
-      this.#failedStarts.noteOwnStart(id);
+  /** Ends the holds whose condition is met, and whose containers have all had their start. */
+  #releaseHolds(): void {
+    const { paths } = this.#observed;
+    const open = [
+      ...this.#plan.flatMap(({ action, container }) =>
+        action !== 'report' && container.state === 'stopped' ? container : [],
+      ),
+      ...this.#undecided(),
+    ];
+    for (const one of paths.filter(({ isAwaited, isMounted }) => isAwaited && isMounted))
+      if (!open.some((container) => pathsOf(container, { paths: [one] }).length > 0))
+        this.holds.releasePath(one);
+    for (const [project, { awaited }] of this.holds.projects) {
+      if (awaited !== null || open.some((container) => belongsToProject(container, project))) continue;
+      this.holds.releaseProject(project);
+      // The other conditions apply to its containers from now on.
       this.#pollAtMs = 0;
     }
   }
 
-  /**
-   * Reads the volume's records from shared state.
-   * @throws if that fails, and another host may have used the volume without this host's knowledge
-   */
-  async #refresh(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { node, records } = this.#deps;
-    await records.fetch(withDeadline(ctx, FETCH_MS), volume.name).catch((reason: unknown) => {
-      if (!isStoredOn(volume, node) && records.usedBy(volume) !== node) throw reason;
-    });
+  #evidence(): Evidence {
+    const { node, records, liveness } = this.#deps;
+    return {
+      ...this.#observed,
+      node,
+      records,
+      liveness,
+      volumes: new Map(records.volumes().map((volume) => [volume.name, volume])),
+      networks: this.#networks,
+      projects: this.holds.projects,
+      failedStarts: this.#failedStarts.notes,
+      attempted: this.#executor.attempted,
+    };
+  }
+
+  /** Applies the current records to the last observation. Returns true if a step is due. */
+  #replan(): boolean {
+    const { broken, stopped } = this.#observed;
+    const mayNeedStep = (one: ObservedContainer) =>
+      one.failure !== null || one.missedStart !== undefined || this.holds.projects.size > 0;
+    const containers = [...broken, ...stopped.filter(mayNeedStep)];
+    this.#plan = containers.length === 0 ? [] : planContainers(containers, this.#evidence());
+    const undecided = this.#undecided().map(({ id }) => id);
+    this.#report(undecided);
+    return this.#executor.follow(isDuplicateNode(this.#deps) ? [] : this.#plan, undecided);
+  }
+
+  /** The engine still shows a container as restarting for a moment after it has given up. */
+  #undecided(): ObservedContainer[] {
+    return [...this.#observed.broken, ...this.#observed.stopped].filter(
+      ({ failure, inspected, state }) => state === 'starting' && (failure !== null || inspected === null),
+    );
+  }
+
+  #report(undecided: readonly string[]): void {
+    const before = JSON.stringify(this.problems());
+    const problems = new Map<string, ContainerProblem>();
+    // A container waits until its start has succeeded.
+    for (const id of undecided) {
+      const known = this.#problems.get(id);
+      if (known) problems.set(id, known);
+    }
+    for (const step of this.#plan) {
+      const problem = problemOf(step, this.#executor.errors.get(step.container.id));
+      if (problem) problems.set(step.container.id, problem);
+    }
+    this.#problems = problems;
+    // An idle host does not compare its report with its record, so this has to count as a change.
+    if (JSON.stringify(this.problems()) !== before) this.#deps.work.changes.note();
   }
 }
 
@@ -337,17 +320,16 @@ function timeMsOf({ timeNano }: DockerEvent): number {
   return Math.round(Number(timeNano) / 1e6);
 }
 
-function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeRecord[] {
-  return container.volumes.flatMap((name) => volumes.get(name) ?? []);
-}
-
-function problemOf(container: ContainerState, { kind, cause }: ContainerVerdict): ContainerProblem {
-  const { name, failure } = container;
-  if (kind !== 'ready') return { name, kind, cause };
+/** @param lastError why the plugin's last attempt has failed */
+function problemOf({ action, cause, container }: Step, lastError = ''): ContainerProblem | null {
+  const { deadDevice, error, failure, name, state } = container;
+  if (state === 'running') {
+    const next = action === 'wait' ? '. The plugin restarts it when its volumes are available again' : '';
+    return deadDevice ? { name, kind: 'dead device', cause: `${describeDeath(deadDevice)}${next}` } : null;
+  }
+  if (action === 'report') return { name, kind: 'held back', cause };
   // Without a known cause, only the last error says what is wrong.
-  const error =
-    failure === 'mount' || failure === 'network'
-      ? `. Its last start failed: ${driverErrorOf(container.error)}`
-      : '';
-  return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MAX_CHARACTERS) };
+  const why = failure === 'mount' || failure === 'network' ? driverErrorOf(error) : lastError;
+  const failed = action === 'start' && why !== '' ? `. Its last start failed: ${why}` : '';
+  return { name, kind: 'waiting', cause: `${cause}${failed}`.slice(0, MAX_CHARACTERS) };
 }

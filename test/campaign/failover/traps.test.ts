@@ -138,7 +138,7 @@ test('trap 1: the old host starts nothing if it returns without etcd, nor if the
   for (const host of [standby, third]) await host.shellOk(`iptables -w -I ${wall}`);
   try {
     await lab.powerOn(active);
-    const says = async () => (await askAdmin(active, '/v1/health')).includes('does not start project shop');
+    const says = async () => (await askAdmin(active, '/v1/health')).includes('has taken over project shop');
     await waitFor('its status says why', says, { ignoreErrors: true, everyMs: 1000 });
     for (const host of [standby, third]) await host.shellOk(`iptables -w -D ${wall}`);
     await lab.untilCleared(active);

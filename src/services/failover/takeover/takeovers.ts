@@ -7,11 +7,10 @@ import { settingOf } from '../../../config/config.js';
 import { msToNextTick } from '../../../lib/sleep.js';
 import { pauseFormat } from '../failover-record.js';
 import { type NextRun, WorkQueue } from '../../../lib/work-queue.js';
-import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
 import type { FailoverDeps } from '../deps.js';
-import { evictionsOf } from './evictions.js';
+import { evictionsOf, hasEviction } from './evictions.js';
 import {
   attachmentsLeftBehind,
   Handovers,
@@ -19,7 +18,7 @@ import {
   leaveDeadDisk,
   mustLeaveDeadDisk,
 } from './handover.js';
-import { canFailOverFrom, HeldProjects } from './held-projects.js';
+import { canFailOverFrom, confirmProject, failoverOf } from './held-projects.js';
 import { giveUp } from './old-host.js';
 import { failoverKeys } from '../keys.js';
 import { pauseSetting } from '../settings.js';
@@ -33,18 +32,17 @@ const PACE = { pollMs: 1000, slotMs: 4000 };
 const IDLE_MS = 3_600_000;
 /** The pause before the same work for the same project doubles up to this many polls. */
 const MAX_POLLS = 8;
-/** Other limits for two tasks: `release` delays the boot, and each check of Ceph starts a process. */
-const MAX_POLLS_OF: Partial<Record<Task['kind'], number>> = { release: 3, 'check the volumes': 15 };
+/** Other limits for two tasks: `confirm` delays the boot, and each check of Ceph starts a process. */
+const MAX_POLLS_OF: Partial<Record<Task['kind'], number>> = { confirm: 3, 'check the volumes': 15 };
 /** The plugin has 8.5 s for its whole shutdown. */
 const PAUSE_WRITE_MS = 4000;
 
 interface Task {
   readonly kind:
-    | 'release'
+    | 'confirm'
     | 'decide'
     | 'start'
     | 'give up'
-    | 'save the list'
     | 'end the pause'
     | 'check the volumes'
     | 'leave the dead disk'
@@ -61,7 +59,6 @@ export class Takeovers {
   readonly #ctx: Ctx;
   readonly #deps: FailoverDeps;
   readonly #pace: typeof PACE;
-  readonly #held: HeldProjects;
   readonly #activation: Activation;
   readonly #handovers: Handovers;
   readonly #planning: WorkQueue;
@@ -75,17 +72,16 @@ export class Takeovers {
     this.#pace = pace;
     this.#ctx = { ...ctx, requestId: 'failover' };
     this.#deps = deps;
-    this.#held = new HeldProjects(deps);
     this.#activation = new Activation(deps);
     this.#handovers = new Handovers(deps);
-    const loaded = this.#held.load(this.#ctx);
-    // A restore of this host or of the records leaves old paths without an eviction.
-    const isElsewhere = (volume: string) =>
-      deps.failovers.all().some(({ node, volumes }) => node !== deps.node && volumes.includes(volume));
-    deps.pathMounts.leaveToService(({ project, volume }) => !this.isSettled(project) || isElsewhere(volume));
+    const { holds } = deps.waiting;
+    holds.failover = failoverOf(deps, (name) => {
+      this.#planning.add('');
+      if (this.isSettled(name)) this.#onSettled(name);
+    });
     this.#planning = new WorkQueue(this.#ctx, {
       what: 'plan the part of this host in failovers',
-      run: () => loaded.then(() => this.#followPlan()),
+      run: () => holds.loaded.then(() => this.#followPlan()),
       backoff: { minMs: pace.pollMs, maxMs: pace.pollMs * MAX_POLLS },
     });
     deps.failovers.onChange(() => {
@@ -103,22 +99,13 @@ export class Takeovers {
    * They must not get a standby then.
    */
   isSettled(name: string): boolean {
-    const { cache, node } = this.#deps;
-    return !this.#held.has(name) && cache.get(failoverKeys.projectEviction(node, name)) === null;
+    const { cache, node, waiting } = this.#deps;
+    return !waiting.holds.hasProject(name) && !hasEviction(cache, node, name);
   }
 
   /** Calls the listener when a project may have become settled. */
   onSettled(listener: (name: string) => void): void {
     this.#onSettled = listener;
-  }
-
-  /** Returns the problem for `status`, if projects do not start after a boot. */
-  problems(): Record<string, string> {
-    const releases = this.#queueOf('release');
-    const names = this.#held.names().filter((name) => releases.retriesOf(name));
-    const error = releases.retriesOf(names[0] ?? '')?.error;
-    if (error === undefined) return {};
-    return { failover: `the plugin does not start ${names.map(titleOf).join(', ')} yet: ${error}` };
   }
 
   /**
@@ -148,7 +135,8 @@ export class Takeovers {
 
   /** Queues the tasks that are due, and returns the time until the next plan. */
   #followPlan(): number {
-    const { duplicate, failovers, node } = this.#deps;
+    const { duplicate, failovers, node, waiting } = this.#deps;
+    void waiting.holds.save();
     const planned = duplicate.host === null ? this.#plan() : [];
     this.#forgetOtherTasks(planned);
     for (const task of planned) this.#queueIfDue(task);
@@ -183,7 +171,7 @@ export class Takeovers {
 
   #plan(): Task[] {
     const known = [...this.#deps.failovers.all(), ...evictionsOf(this.#deps)].map(({ name }) => name);
-    const names = [...new Set([...this.#held.names(), ...known])];
+    const names = [...new Set([...this.#deps.waiting.holds.projects.keys(), ...known])];
     return [
       ...this.#planForHost(),
       ...this.#planHandovers(),
@@ -193,8 +181,6 @@ export class Takeovers {
 
   *#planForHost(): Generator<Task> {
     const { cache, liveness, node, ownState } = this.#deps;
-    if (this.#held.isOutdated())
-      yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
     const key = failoverKeys.failoverPause(node);
     const pause = cache.get(key);
     if (pause === null || liveness.unavailableMs(node) !== 0) return;
@@ -228,7 +214,8 @@ export class Takeovers {
 
   #planFor(key: string): Task | null {
     const deps = this.#deps;
-    if (this.#held.has(key)) return { key, kind: 'release', run: (ctx) => this.#held.release(ctx, key) };
+    if (deps.waiting.holds.hasProject(key))
+      return { key, kind: 'confirm', run: (ctx) => confirmProject(ctx, deps, key) };
     // Otherwise whoever can write to etcd could start and remove the containers of this host.
     return deps.config.clusterApi ? this.#planByRecords(key) : null;
   }
@@ -276,7 +263,7 @@ export class Takeovers {
       await task.run(this.#ctx);
       return 'retry';
     } finally {
-      if (['release', 'give up'].includes(task.kind) && this.isSettled(key)) this.#onSettled(key);
+      if (task.kind === 'give up' && this.isSettled(key)) this.#onSettled(key);
     }
   }
 }

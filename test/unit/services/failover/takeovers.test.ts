@@ -1,5 +1,5 @@
 /** Three hosts with engines in memory. The container `web` runs on `one`, and `two` is its standby. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -10,7 +10,10 @@ import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { MAX_ATTEMPTS } from '../../../../src/services/failover/takeover/activation.js';
-import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
+import { BOOT_LIST_FILE, type BootList } from '../../../../src/volumes/waiting/boot-list.js';
+import { WaitingContainers } from '../../../../src/volumes/waiting/waiting-containers.js';
+import { holdAtBoot } from '../../../../src/volumes/waiting/boot.js';
+import type { PathMount } from '../../../../src/volumes/paths/list.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { evictionsOf, rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
 import { MAX_CONCURRENT_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
@@ -57,6 +60,8 @@ function recordsWith(more: Partial<FailoverDeps['records']>): FailoverDeps['reco
     });
   return stub<FailoverDeps['records']>({
     nodeName: (id) => id,
+    complete: true,
+    volumes: () => [],
     nodeRecords: () => [one, two, three].map(recordOf),
     readableVolume: () => null,
     fetch: () => Promise.resolve(null),
@@ -68,12 +73,9 @@ class Host {
   readonly node: string;
   readonly engine = new MemoryEngine();
   readonly bundles: ReceivedBundles;
-  list: HoldList | null = null;
   /** For how long its disk has failed. */
   diskFailingMs = 0;
   readonly pace = { pollMs: 4, slotMs: Infinity };
-  /** True if the plugin would not mount the paths of a project by itself. */
-  holdsPaths: (name: string) => boolean = () => false;
   deps!: FailoverDeps;
   takeovers!: Takeovers;
   #boots = 0;
@@ -83,6 +85,49 @@ class Host {
     this.node = node;
     this.bundles = new ReceivedBundles(join(directory, node));
     this.engine.images.set('image', {});
+  }
+
+  readonly view = (path: string) => join(directory, `root-${this.node}`, path);
+
+  get list(): BootList | null {
+    const file = this.view(BOOT_LIST_FILE);
+    return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as BootList) : null;
+  }
+
+  /** True if the plugin would not mount the paths of a project by itself. */
+  readonly holdsPaths = (project: string) =>
+    this.deps.waiting.holds.isLeftToFailover(stub<PathMount>({ project, volume: 'unknown' }));
+
+  reported(): string[] {
+    return this.deps.waiting.problems().map(({ cause, name }) => `${name} waits for ${cause}`);
+  }
+
+  /** Lets the plugin hold containers in the engine's files, and returns its planner. */
+  async #startPlanner(background: typeof ctx, run: string): Promise<WaitingContainers> {
+    const { engine, node, view } = this;
+    for (const { id, name, spec } of engine.containers.values()) {
+      const folder = view(`${engine.about.dataRoot}/containers/${id}`);
+      const flags = { HasBeenStartedBefore: true, HasBeenManuallyStopped: false };
+      const State = { StartedAt: '2026-01-01T00:00:00Z' };
+      mkdirSync(folder, { recursive: true });
+      writeFileSync(join(folder, 'config.v2.json'), JSON.stringify({ ID: id, Name: `/${name}`, Config: spec, State, ...flags }));
+    }
+    await holdAtBoot(view, run);
+    return new WaitingContainers(
+      stub({
+        node,
+        background,
+        engine: asEngine(Object.assign(engine, { answers: () => Promise.resolve(true) })),
+        engineRun: () => run,
+        paths: stub({ view, cache: '/cache' }),
+        pathList: stub({ all: () => [] }),
+        records: recordsWith({}),
+        duplicate: { host: null },
+        isBeingTakenDown: () => false,
+        converger: stub({ using: stub({ deadDevices: stub({}) }) }),
+        work: stub({ changes: stub({ note: () => undefined }) }),
+      }),
+    );
   }
 
   async boot(more: Partial<FailoverDeps> = {}): Promise<void> {
@@ -97,7 +142,8 @@ class Host {
     });
     const liveness = new Liveness(state);
     const stopping = new AbortController();
-    const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
+    const waiting = await this.#startPlanner({ ...ctx, signal: stopping.signal }, run);
+    const timer = setInterval(() => void waiting.check(ctx), this.pace.pollMs);
     this.deps = withProjects<FailoverDeps>({
       isAskedByProtection: () => false,
       notifications: stub({ send: () => Promise.resolve() }),
@@ -107,11 +153,8 @@ class Host {
       node,
       bundles,
       ownState: state,
-      pathMounts: Object.assign(noPathMounts(), {
-        leaveToService: (isHeld: (mount: { project: string; volume: string }) => boolean) => {
-          this.holdsPaths = (project) => isHeld({ project, volume: 'unknown' });
-        },
-      }),
+      pathMounts: noPathMounts(),
+      waiting,
       events: new OwnEvents(),
       duplicate: { host: null, isChecked: true },
       failoverAfterMs: 1,
@@ -122,12 +165,6 @@ class Host {
         problem: () => (this.diskFailingMs > 0 ? 'the disk fails' : null),
         require: () => Promise.resolve(),
       }),
-      bootHold: stub({
-        read: () => Promise.resolve(this.list),
-        save: (list) => Promise.resolve(void (this.list = list)),
-        held: () => Promise.resolve(held()),
-      }),
-      engineRun: () => run,
       isCutOffFromTarget: () => Promise.resolve(false),
       config: configWith({}),
       ...more,
@@ -135,6 +172,7 @@ class Host {
     this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, this.pace);
     this.#stop = async () => {
       stopping.abort();
+      clearInterval(timer);
       liveness.close();
       await cache.close();
     };
@@ -579,7 +617,7 @@ describe('the old host', () => {
     await one.takeovers.close();
     await one.boot();
     await eventually(() => {
-      expect(one.takeovers.problems()['failover']).toContain('does not start container web');
+      expect(one.reported()).toEqual([expect.stringMatching(/^web waits for .* has taken over container web.*no heartbeat/)]);
     });
     expect(one.runs()).toBe(false);
     expect(one.takeovers.isSettled('container.web')).toBe(false);
@@ -633,10 +671,14 @@ describe('the old host', () => {
     const starts = failStarts(one, "error while mounting volume 'data'");
     await one.start();
     await eventually(() => {
-      expect(one.takeovers.problems()['failover']).toContain('error while mounting');
+      expect(one.reported()).toEqual([expect.stringContaining('error while mounting')]);
     });
     starts.mockRestore();
-    await untilRunsOn(one);
+    const later = performance.now() + 5000;
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(later);
+    await untilRunsOn(one).finally(() => {
+      clock.mockRestore();
+    });
   });
 
   it('starts nothing if it is restored from an image after it has cleaned up', async () => {
@@ -649,6 +691,18 @@ describe('the old host', () => {
       expect(one.takeovers.isSettled('container.web')).toBe(true);
     });
     expect(one.runs()).toBe(false);
+  });
+
+  it('starts a held container that only inherits the label of a project that it has lost', async () => {
+    await prepare('web');
+    const Labels = { 'com.docker.compose.project': 'container.web' };
+    await one.engine.create(ctx, 'containers', 'other', { Image: 'image', Labels, HostConfig: { RestartPolicy: { Name: 'always' } } });
+    await one.fail();
+    await untilRunsOn(two);
+    await one.start();
+    await eventually(() => {
+      expect([one.runs('other'), one.engine.containers.has('web')]).toEqual([true, false]);
+    });
   });
 
   it('starts nothing until it knows that it is no clone of a running host', async () => {

@@ -8,6 +8,7 @@ import { type Node, ProjectCluster } from '../../../fakes/services/projects/proj
 import { deploymentOf } from '../../../fakes/services/projects/project-host.js';
 import { projectsOf } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
 
 const PATH = '/srv/shop/data';
 const EXITED = { State: { Running: false, ExitCode: 3 } };
@@ -175,7 +176,7 @@ describe('a failover', () => {
   ];
 
   async function stopOn(node: Node): Promise<void> {
-    cluster[node].process.pathMounts.leaveToService(() => true);
+    cluster[node].process.waiting.holds.failover = stub({ projects: () => [], isElsewhere: () => true });
     await on(node, async (projects) => projects.stop(ctx, 'shop', await containersOn(node)));
   }
 

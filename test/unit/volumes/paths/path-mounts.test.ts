@@ -6,6 +6,7 @@ import type { HostConfig } from '../../../../src/docker/shapes.js';
 import type { PathMount } from '../../../../src/volumes/paths/list.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually, untilTrue } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 const PATH = '/srv/shop/db';
 const ALWAYS = { RestartPolicy: { Name: 'always' } };
@@ -42,8 +43,13 @@ const mountNow = () => plugin.call(() => plugin.pathMounts.mount(ctx, ['db']));
 function afterChecks(observe: () => unknown, expected: unknown): Promise<void> {
   return eventually(async () => {
     await vi.advanceTimersByTimeAsync(CHECK_MS);
-    expect(observe()).toEqual(expected);
+    void plugin.call(() => plugin.waiting.checkNow(ctx));
+    expect(await observe()).toEqual(expected);
   });
+}
+
+function leaveToFailover(isElsewhere: (mount: PathMount) => boolean): void {
+  plugin.waiting.holds.failover = stub({ projects: () => [], isElsewhere });
 }
 
 async function create(name: string, source: string, more: HostConfig = {}): Promise<void> {
@@ -169,14 +175,14 @@ describe('the mount', () => {
   });
 
   it('comes for a container that somebody starts while a service holds its project', async () => {
-    plugin.pathMounts.leaveToService(() => true);
+    leaveToFailover(() => true);
     await run('app', PATH);
     await afterChecks(boundPaths, [PATH]);
   });
 
   it('waits for a call while a service holds its project', async () => {
     const isHeld = vi.fn(({ project }: { project: string }) => project === 'shop');
-    plugin.pathMounts.leaveToService(isHeld);
+    leaveToFailover(isHeld);
     await afterChecks(() => isHeld.mock.calls.length > 2, true);
     expect([boundPaths(), problems(), host.plane.world.mounts.size]).toEqual([[], [], 0]);
     await mountNow();
@@ -273,6 +279,24 @@ describe('a stopped container', () => {
     await afterChecks(starts, ['start app']);
   });
 
+  it('is reported while its volume cannot be mounted', async () => {
+    host.plane.world.directories.set(PATH, 'keeps the volume from its path');
+    await createFailed('app', PATH);
+    const cause = `volume db, which is not mounted at ${PATH}`;
+    await afterChecks(() => plugin.waiting.problems(), [{ name: 'app', kind: 'waiting', cause }]);
+    host.plane.world.directories.set(PATH, '');
+    await afterChecks(() => [starts(), plugin.waiting.problems()], [['start app'], []]);
+  });
+
+  it('is not started if its start fails long after the mount', async () => {
+    await createFailed('app', PATH);
+    await afterChecks(starts, ['start app']);
+    await afterChecks(async () => plugin.pathMounts.findWaiting(ctx), []);
+    await createFailed('late', PATH);
+    await plugin.waiting.checkNow(ctx);
+    expect([starts(), plugin.waiting.problems()]).toEqual([['start app'], []]);
+  });
+
   it('counts as running for an operation that takes its path before the mount', async () => {
     await create('stopped', PATH, ALWAYS);
     await createFailed('app', PATH);
@@ -314,16 +338,13 @@ describe('a stopped container', () => {
     // As at a boot.
     plugin.pathMounts.start(() => false);
     await untilTrue(() => binding.mock.calls.length > 0);
-    await untilTrue(() =>
-      listing.mock.calls.some(([, , filters]) => filters?.['status']?.includes('paused')),
-    );
-    slow.resolve(undefined);
-    await untilTrue(() => starts().length > 0);
+    await untilTrue(() => listing.mock.calls.some(([, , filters]) => filters?.['status']));
+    await afterChecks(starts, ['start app']);
   });
 
   it('is left to a service that holds its project', async () => {
     const isHeld = vi.fn(() => true);
-    plugin.pathMounts.leaveToService(isHeld);
+    leaveToFailover(isHeld);
     await createFailed('app', PATH);
     await afterChecks(() => isHeld.mock.calls.length > 0, true);
     isHeld.mockClear();

@@ -1,17 +1,20 @@
-/** Containers that keep a dead device are named until they restart, whatever happens to the plugin. */
+/** Containers that keep a dead device are named until they restart, and the plugin restarts those that it may. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { keys } from '../../../../src/cluster/state/keys.js';
-import { records } from '../../../../src/cluster/state/records.js';
+import { records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { fakeDevice } from '../../../fakes/data-plane.js';
 import { StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 /** Devices that containers have mounted. */
 const mounted = new Set<string>();
+let isOtherDown: boolean;
 let host: VolumeHost;
 let engine: StartingEngine;
 let plugin: VolumeProcess;
@@ -50,7 +53,9 @@ beforeEach(async () => {
   engine = new StartingEngine();
   host = createVolumeHost();
   mkdirSync(join(host.directory, 'run/openebs'), { recursive: true });
-  host.changed = { engine: engine.client(), isDeviceInUse: (device) => Promise.resolve(mounted.has(device)) };
+  isOtherDown = false;
+  const liveness = stub<Liveness>({ unavailableMs: () => (isOtherDown ? 20_000 : 0), isGoneSince: () => false, isStopped: () => false });
+  host.changed = { liveness, engine: engine.client(), isDeviceInUse: (device) => Promise.resolve(mounted.has(device)) };
   await restartPlugin();
   await plugin.service.create(ctx, 'db', {});
   await run('app');
@@ -117,4 +122,82 @@ it('names nobody if a restart of the plugin has left a part of the mount of a wo
   plugin = engine.plugin = await host.start();
   expect(await findings()).toEqual({ containers: [], error: '' });
   expect([mounts.size, unprepared.size]).toEqual([1, 0]);
+});
+
+describe('a container whose volume of another host has come back broken', () => {
+  const restarts = () => engine.calls.filter((call) => call.startsWith('restart '));
+  const key = keys.volume('db');
+
+  async function changeRecord(change: (volume: VolumeRecord) => VolumeRecord): Promise<void> {
+    const volume = records.volume.decode(key, (await host.memory.get(ctx, key))?.value ?? '');
+    await host.memory.transact(ctx, { if: [], then: [{ put: key, value: records.volume.encode(change(volume)) }] });
+  }
+
+  async function check(): Promise<string[]> {
+    vi.advanceTimersByTime(16_000);
+    await plugin.waiting.check(ctx);
+    return plugin.waiting.problems().map(({ name, cause }) => `${name}: ${cause}`);
+  }
+
+  beforeEach(async () => {
+    replaceDevice(100);
+    await findings();
+    // The fakes have no second data plane, so the engine mounts nothing from here on.
+    vi.spyOn(plugin.service, 'mount').mockResolvedValue('');
+    vi.spyOn(plugin.service, 'unmount').mockResolvedValue();
+    isOtherDown = true;
+    await changeRecord((volume) => withActiveReplica(volume, { node: 'node-b' }));
+    await eventually(async () => {
+      expect(await check()).toEqual([expect.stringContaining('The plugin restarts it when')]);
+    });
+  });
+
+  it('is restarted once when that host is back, and no later container', async () => {
+    await run('later');
+    await check();
+    expect(restarts()).toEqual([]);
+    isOtherDown = false;
+    await check();
+    expect([await check(), restarts()]).toEqual([[], ['restart app']]);
+  });
+
+  it('waits for its volume if the restart fails', async () => {
+    isOtherDown = false;
+    vi.mocked(plugin.service.mount).mockRejectedValueOnce(new Error('not yet'));
+    await check();
+    expect(engine.get('app').status).toBe('exited');
+    await check();
+    expect(engine.get('app').status).toBe('running');
+  });
+
+  it('is not restarted again if the clock was set back', async () => {
+    isOtherDown = false;
+    vi.setSystemTime(Date.now() - 3_600_000);
+    for (let round = 0; round < 3; round += 1) await check();
+    expect(restarts()).toEqual(['restart app']);
+  });
+
+  it('is not started if a user stops it just before', async () => {
+    isOtherDown = false;
+    host.pause = () => Promise.resolve(void (engine.get('app').status = 'exited'));
+    await check();
+    expect(restarts()).toEqual([]);
+  });
+
+  it.each<[string, () => unknown]>([
+    ['it has no restart policy', () => (engine.get('app').policy = 'no')],
+    ['Docker would remove it', () => (engine.get('app').hostConfig = { AutoRemove: true })],
+    [
+      'another host has used the volume',
+      () => {
+        const lastUse = { node: 'node-c', number: 9, after: 1, since: new Date().toISOString() };
+        return changeRecord((volume) => ({ ...volume, lastUse }));
+      },
+    ],
+  ])('is only reported if %s', async (_, change) => {
+    await change();
+    isOtherDown = false;
+    await check();
+    expect([await check(), restarts()]).toEqual([['app: the device of its volume db failed'], []]);
+  });
 });

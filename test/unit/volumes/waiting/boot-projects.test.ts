@@ -2,11 +2,15 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { BootHold } from '../../../../src/services/failover/takeover/boot-hold.js';
+import { readHold } from '../../../../src/docker/boot-hold.js';
+import { BOOT_LIST_FILE, readBootList } from '../../../../src/volumes/waiting/boot-list.js';
+import { holdAtBoot } from '../../../../src/volumes/waiting/boot.js';
 
+/** As stored before the list had paths. */
 const list = { dataRoot: '/var/lib/docker', engineRun: 'first', projects: ['shop', 'container.web'] };
 let root: string;
-let hold: BootHold;
+const view = (hostPath: string) => join(root, hostPath);
+const holdOf = (id: string) => readHold({ view, dataRoot: list.dataRoot }, id);
 
 const fileOf = (id: string) => join(root, list.dataRoot, 'containers', id, 'config.v2.json');
 const read = (id: string) => JSON.parse(readFileSync(fileOf(id), 'utf8')) as object;
@@ -22,10 +26,10 @@ function write(ID: string, project: string, more: object = {}): object {
   return config;
 }
 
-beforeEach(async () => {
+beforeEach( () => {
   root = mkdtempSync(join(tmpdir(), 'hold-'));
-  hold = new BootHold((hostPath) => join(root, hostPath));
-  await hold.save(list);
+  mkdirSync(dirname(view(BOOT_LIST_FILE)), { recursive: true });
+  writeFileSync(view(BOOT_LIST_FILE), JSON.stringify({ ...list, schema: 1 }));
 });
 
 afterEach(() => {
@@ -35,15 +39,15 @@ afterEach(() => {
 it('clears one flag of the listed containers, and finds them again', async () => {
   const before = [write('db', 'shop'), write('web', ''), write('other', 'blog'), write('shop', '')];
   write('new', 'shop', { HasBeenStartedBefore: false, State: { StartedAt: '0001-01-01T00:00:00Z' } });
-  await hold.hold('second');
+  await holdAtBoot(view, 'second');
   const cleared = before.slice(0, 2).map((config) => ({ ...config, HasBeenStartedBefore: null }));
   expect(['db', 'web', 'other', 'shop'].map(read)).toEqual([...cleared, ...before.slice(2)]);
-  expect(await hold.held(list, 'shop')).toEqual([{ id: 'db', isManuallyStopped: false }]);
+  expect(await Promise.all(['db', 'other', 'new'].map(holdOf))).toEqual([{ isManuallyStopped: false }, null, null]);
 });
 
 it('changes nothing if only the plugin has restarted', async () => {
   const before = write('db', 'shop');
-  await hold.hold('first');
+  await holdAtBoot(view, 'first');
   expect(read('db')).toEqual(before);
 });
 
@@ -51,7 +55,7 @@ it('skips and reports a container whose file is damaged or missing', async () =>
   for (const id of ['a', 'b', 'c']) write(id, 'shop');
   writeFileSync(fileOf('a'), '{');
   rmSync(fileOf('b'));
-  await expect(hold.hold('second')).rejects.toThrow(/unknown format.*: a, b$/);
+  await expect(holdAtBoot(view, 'second')).rejects.toThrow(/unknown format.*: a, b$/);
   expect(read('c')).toMatchObject({ HasBeenStartedBefore: null });
 });
 
@@ -67,15 +71,15 @@ it.each<[string, (text: string) => string]>([
 ])('neither changes nor believes a file that %s', async (_what, change) => {
   const text = change(JSON.stringify(write('db', 'shop')));
   writeFileSync(fileOf('db'), text);
-  await expect(hold.hold('second')).rejects.toThrow('unknown format');
+  await expect(holdAtBoot(view, 'second')).rejects.toThrow('unknown format');
   expect(readFileSync(fileOf('db'), 'utf8')).toBe(text);
-  expect(await hold.held(list, 'shop')).toEqual([]);
+  expect(await holdOf('db')).toBeNull();
 });
 
-it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }])(
+it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }, { paths: [{ path: '/srv' }] }])(
   'reports a list with %j as damaged',
   async (damage) => {
-    writeFileSync(join(root, '/var/lib/openebs/boot-hold.json'), JSON.stringify({ ...list, ...damage }));
-    await expect(hold.read()).rejects.toThrow('is damaged');
+    writeFileSync(view(BOOT_LIST_FILE), JSON.stringify({ ...list, ...damage }));
+    await expect(readBootList(view(BOOT_LIST_FILE))).rejects.toThrow('is damaged');
   },
 );
