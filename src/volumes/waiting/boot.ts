@@ -2,6 +2,7 @@
  * Keeps a starting engine from starting the containers of the boot list. The plan starts them later. This
  * file imports no package, because the engine does not wait long.
  */
+import { existsSync } from 'node:fs';
 import { isOfVolume, readHostMounts } from '../../dataplane/mounts/volume-mounts.js';
 import { holdContainers, type Includes } from '../../docker/boot-hold.js';
 import { belongsToProject } from '../../docker/container-labels.js';
@@ -9,7 +10,7 @@ import { settleAll } from '../../lib/concurrently.js';
 import { findHostRoot, followLinks, locateOnHost } from '../../lib/host-root.js';
 import { mountAt } from '../../lib/mount-info.js';
 import { onDisk } from '../../lib/on-disk.js';
-import { isInMount, type NamedPath } from '../paths/list.js';
+import { isInMount, type NamedPath, PATH_LIST_FILE } from '../paths/list.js';
 import { BOOT_LIST_FILE, readBootList } from './boot-list.js';
 
 type View = (hostPath: string) => string;
@@ -36,7 +37,8 @@ export async function holdAtBoot(view: View, engineRun: string): Promise<void> {
 
 /** A volume that this host stores stays mounted while Docker restarts, so its containers need not wait. */
 async function withoutVolume(view: View, paths: readonly NamedPath[]): Promise<NamedPath[]> {
-  if (paths.length === 0) return [];
+  // A user who makes plain directories of the paths without the plugin deletes only that file.
+  if (paths.length === 0 || !existsSync((await locateOnHost(view, PATH_LIST_FILE)).inPlugin)) return [];
   const ofVolumes = (await readHostMounts(view)).filter(isOfVolume);
   const missing = paths.filter(({ path }) => mountAt(ofVolumes, path) === undefined);
   const root = await findHostRoot(view);

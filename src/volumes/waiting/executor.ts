@@ -173,9 +173,10 @@ function keyOf(steps: readonly Step[]): string {
   return ids.toSorted().join(' ');
 }
 
-/** The restarts of a group run one after the other, because its containers may share a network. */
-function groupOf({ action, container: { id, project } }: Step): string {
-  return `${action} ${project === '' && action === 'start' ? id : project}`;
+/** One mount can cause many restarts. They run one after the other, because containers may share a network. */
+function groupOf({ action, container: { deadDevice, id, project } }: Step): string {
+  if (action === 'restart') return deadDevice ? `restart ${project}` : 'restart';
+  return `start ${project === '' ? id : project}`;
 }
 
 /** A container can depend on another through one without a step, such as a migration that has ended. */

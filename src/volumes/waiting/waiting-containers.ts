@@ -105,7 +105,7 @@ export class WaitingContainers {
     );
   }
 
-  /** Returns the IDs of the stopped containers that would run if their paths had been mounted all the time. */
+  /** Returns the IDs of the stopped containers that would run if their paths had always been mounted. */
   async findMissedStarts(ctx: Ctx): Promise<string[]> {
     await this.holds.loaded;
     const paths = (await this.holds.observePaths()).filter(({ isAwaited }) => isAwaited);

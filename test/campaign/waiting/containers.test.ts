@@ -236,3 +236,20 @@ test('status on each host names a container with a dead device, also after a res
   await untilNamed(stores, {});
   for (const name of ['seen', 'unseen', 'later']) await inside(uses, name, 'echo x >/data/x; sync /data/x');
 });
+
+test('a container with a restart policy is restarted when the host of its volume is back from a power failure', async () => {
+  await createVolume(stores, 'db', SMALL);
+  await startIdle(uses, 'app', 'db', ...ALWAYS);
+  await startIdle(uses, 'job', 'db');
+  await uses.ok('run', '-d', '--name', 'side', '--network', 'container:app', 'lab');
+  await inside(uses, 'app', 'echo synced > /data/file; sync /data/file /data');
+  const startsOf = () => uses.ok('inspect', '-f', '{{.State.StartedAt}}', 'app', 'side', 'job');
+  const before = (await startsOf()).split('\n');
+  await stores.reboot();
+  const restarted = async () => (await startsOf()).split('\n').map((time, index) => time !== before[index]);
+  await expect.poll(restarted, { timeout: LONG_WAIT_MS, interval: 1000 }).toEqual([true, true, false]);
+  const write = 'echo next >> /data/file && sync /data/file && cat /data/file';
+  expect(await inside(uses, 'app', write)).toBe('synced\nnext');
+  await untilNamed(uses, { job: /gets I\/O errors/ });
+  await untilState('running', ['app', 'side', 'job']);
+});

@@ -1,4 +1,4 @@
-/** Tells the planner of containers which projects the boot must hold, and whether they are still on this host. */
+/** Tells the planner which projects the boot must hold, and whether they are still on this host. */
 import type { Ctx } from '../../../context.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { AppError } from '../../../errors.js';

@@ -110,7 +110,10 @@ class Host {
       const flags = { HasBeenStartedBefore: true, HasBeenManuallyStopped: false };
       const State = { StartedAt: '2026-01-01T00:00:00Z' };
       mkdirSync(folder, { recursive: true });
-      writeFileSync(join(folder, 'config.v2.json'), JSON.stringify({ ID: id, Name: `/${name}`, Config: spec, State, ...flags }));
+      writeFileSync(
+        join(folder, 'config.v2.json'),
+        JSON.stringify({ ID: id, Name: `/${name}`, Config: spec, State, ...flags }),
+      );
     }
     await holdAtBoot(view, run);
     return new WaitingContainers(
@@ -617,7 +620,9 @@ describe('the old host', () => {
     await one.takeovers.close();
     await one.boot();
     await eventually(() => {
-      expect(one.reported()).toEqual([expect.stringMatching(/^web waits for .* has taken over container web.*no heartbeat/)]);
+      expect(one.reported()).toEqual([
+        expect.stringMatching(/^web waits for .* has taken over container web.*no heartbeat/),
+      ]);
     });
     expect(one.runs()).toBe(false);
     expect(one.takeovers.isSettled('container.web')).toBe(false);
@@ -694,15 +699,21 @@ describe('the old host', () => {
   });
 
   it('starts a held container that only inherits the label of a project that it has lost', async () => {
-    await prepare('web');
+    await prepare('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
     const Labels = { 'com.docker.compose.project': 'container.web' };
-    await one.engine.create(ctx, 'containers', 'other', { Image: 'image', Labels, HostConfig: { RestartPolicy: { Name: 'always' } } });
+    await one.engine.create(ctx, 'containers', 'other', {
+      Image: 'image',
+      Labels,
+      HostConfig: { RestartPolicy: { Name: 'always' } },
+    });
     await one.fail();
     await untilRunsOn(two);
+    one.engine.changes.length = 0;
     await one.start();
     await eventually(() => {
-      expect([one.runs('other'), one.engine.containers.has('web')]).toEqual([true, false]);
+      expect([one.runs('other'), one.deps.waiting.holds.projects.size]).toEqual([true, 0]);
     });
+    expect(one.engine.changes).not.toContain('start web');
   });
 
   it('starts nothing until it knows that it is no clone of a running host', async () => {

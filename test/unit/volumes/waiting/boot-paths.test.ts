@@ -36,7 +36,9 @@ function write(path: string, text: string): void {
 async function startPlugin(run: string): Promise<void> {
   pathList = new PathList(view(PATH_LIST_FILE), await readPathList(view(PATH_LIST_FILE)));
   const engine = asEngine(new MemoryEngine());
-  holds = new BootHolds(stub({ background: ctx, engine, engineRun: () => run, pathList, paths: stub({ view }) }));
+  holds = new BootHolds(
+    stub({ background: ctx, engine, engineRun: () => run, pathList, paths: stub({ view }) }),
+  );
   await holds.save();
 }
 
@@ -50,7 +52,13 @@ beforeEach(async () => {
   }
   fs.symlinkSync('/disk', view('/srv'));
   const mounts = ['db', 'mail'].map((volume) => {
-    return { volume, id: volume, project: 'shop', path: `/disk/shop/${volume}`, named: `/srv/shop/${volume}` };
+    return {
+      volume,
+      id: volume,
+      project: 'shop',
+      path: `/disk/shop/${volume}`,
+      named: `/srv/shop/${volume}`,
+    };
   });
   write(PATH_LIST_FILE, JSON.stringify({ dataRoot, mounts, schema: 1 }));
   await startPlugin('first');
@@ -90,6 +98,11 @@ it('holds nothing, and has no list, after the last path is gone', async () => {
   expect(await heldWith()).toEqual([]);
 });
 
+it('holds nothing after a user has deleted the list of paths', async () => {
+  fs.rmSync(view(PATH_LIST_FILE));
+  expect(await heldWith()).toEqual([]);
+});
+
 it('names a damaged list, which the plugin replaces', async () => {
   write(BOOT_LIST_FILE, '{');
   await expect(holdAtBoot(view, 'next')).rejects.toThrow(`${BOOT_LIST_FILE} is damaged`);
@@ -100,11 +113,14 @@ it('names a damaged list, which the plugin replaces', async () => {
 it.each([
   ['the same run of the engine', 'first', []],
   ['a boot', 'second', ['blog']],
-])('adds the paths to a list of an earlier version, and keeps its projects, after %s', async (_, run, held) => {
-  const earlier = { projects: ['blog'], engineRun: 'first', dataRoot };
-  write(BOOT_LIST_FILE, JSON.stringify({ ...earlier, schema: 1 }));
-  await startPlugin(run);
-  expect([...holds.projects.keys()]).toEqual(held);
-  expect(await readBootList(view(BOOT_LIST_FILE))).toMatchObject(earlier);
-  expect(await heldWith()).toEqual(['db', 'inside', 'linked', 'mail']);
-});
+])(
+  'adds the paths to a list of an earlier version, and keeps its projects, after %s',
+  async (_, run, held) => {
+    const earlier = { projects: ['blog'], engineRun: 'first', dataRoot };
+    write(BOOT_LIST_FILE, JSON.stringify({ ...earlier, schema: 1 }));
+    await startPlugin(run);
+    expect([...holds.projects.keys()]).toEqual(held);
+    expect(await readBootList(view(BOOT_LIST_FILE))).toMatchObject(earlier);
+    expect(await heldWith()).toEqual(['db', 'inside', 'linked', 'mail']);
+  },
+);

@@ -26,7 +26,7 @@ function write(ID: string, project: string, more: object = {}): object {
   return config;
 }
 
-beforeEach( () => {
+beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'hold-'));
   mkdirSync(dirname(view(BOOT_LIST_FILE)), { recursive: true });
   writeFileSync(view(BOOT_LIST_FILE), JSON.stringify({ ...list, schema: 1 }));
@@ -42,7 +42,11 @@ it('clears one flag of the listed containers, and finds them again', async () =>
   await holdAtBoot(view, 'second');
   const cleared = before.slice(0, 2).map((config) => ({ ...config, HasBeenStartedBefore: null }));
   expect(['db', 'web', 'other', 'shop'].map(read)).toEqual([...cleared, ...before.slice(2)]);
-  expect(await Promise.all(['db', 'other', 'new'].map(holdOf))).toEqual([{ isManuallyStopped: false }, null, null]);
+  expect(await Promise.all(['db', 'other', 'new'].map(holdOf))).toEqual([
+    { isManuallyStopped: false },
+    null,
+    null,
+  ]);
 });
 
 it('changes nothing if only the plugin has restarted', async () => {
@@ -76,10 +80,13 @@ it.each<[string, (text: string) => string]>([
   expect(await holdOf('db')).toBeNull();
 });
 
-it.for([{ dataRoot: 1 }, { engineRun: null }, { projects: 'shop' }, { projects: [1] }, { paths: [{ path: '/srv' }] }])(
-  'reports a list with %j as damaged',
-  async (damage) => {
-    writeFileSync(view(BOOT_LIST_FILE), JSON.stringify({ ...list, ...damage }));
-    await expect(readBootList(view(BOOT_LIST_FILE))).rejects.toThrow('is damaged');
-  },
-);
+it.for([
+  { dataRoot: 1 },
+  { engineRun: null },
+  { projects: 'shop' },
+  { projects: [1] },
+  { paths: [{ path: '/srv' }] },
+])('reports a list with %j as damaged', async (damage) => {
+  writeFileSync(view(BOOT_LIST_FILE), JSON.stringify({ ...list, ...damage }));
+  await expect(readBootList(view(BOOT_LIST_FILE))).rejects.toThrow('is damaged');
+});

@@ -1,4 +1,4 @@
-/** Containers that keep a dead device are named until they restart, and the plugin restarts those that it may. */
+/** Containers that keep a dead device are named until they restart. The plugin restarts some. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -54,8 +54,16 @@ beforeEach(async () => {
   host = createVolumeHost();
   mkdirSync(join(host.directory, 'run/openebs'), { recursive: true });
   isOtherDown = false;
-  const liveness = stub<Liveness>({ unavailableMs: () => (isOtherDown ? 20_000 : 0), isGoneSince: () => false, isStopped: () => false });
-  host.changed = { liveness, engine: engine.client(), isDeviceInUse: (device) => Promise.resolve(mounted.has(device)) };
+  const liveness = stub<Liveness>({
+    unavailableMs: () => (isOtherDown ? 20_000 : 0),
+    isGoneSince: () => false,
+    isStopped: () => false,
+  });
+  host.changed = {
+    liveness,
+    engine: engine.client(),
+    isDeviceInUse: (device) => Promise.resolve(mounted.has(device)),
+  };
   await restartPlugin();
   await plugin.service.create(ctx, 'db', {});
   await run('app');
@@ -130,7 +138,10 @@ describe('a container whose volume of another host has come back broken', () => 
 
   async function changeRecord(change: (volume: VolumeRecord) => VolumeRecord): Promise<void> {
     const volume = records.volume.decode(key, (await host.memory.get(ctx, key))?.value ?? '');
-    await host.memory.transact(ctx, { if: [], then: [{ put: key, value: records.volume.encode(change(volume)) }] });
+    await host.memory.transact(ctx, {
+      if: [],
+      then: [{ put: key, value: records.volume.encode(change(volume)) }],
+    });
   }
 
   async function check(): Promise<string[]> {
@@ -163,7 +174,7 @@ describe('a container whose volume of another host has come back broken', () => 
 
   it('waits for its volume if the restart fails', async () => {
     isOtherDown = false;
-    vi.mocked(plugin.service.mount).mockRejectedValueOnce(new Error('not yet'));
+    vi.spyOn(plugin.service, 'mount').mockRejectedValueOnce(new Error('not yet'));
     await check();
     expect(engine.get('app').status).toBe('exited');
     await check();
