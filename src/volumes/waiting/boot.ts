@@ -2,7 +2,6 @@
  * Keeps a starting engine from starting the containers of the boot list. The plan starts them later. This
  * file imports no package, because the engine does not wait long.
  */
-import { existsSync } from 'node:fs';
 import { isOfVolume, readHostMounts } from '../../dataplane/mounts/volume-mounts.js';
 import { holdContainers, type Includes } from '../../docker/boot-hold.js';
 import { belongsToProject } from '../../docker/container-labels.js';
@@ -10,7 +9,7 @@ import { settleAll } from '../../lib/concurrently.js';
 import { findHostRoot, followLinks, locateOnHost } from '../../lib/host-root.js';
 import { mountAt } from '../../lib/mount-info.js';
 import { onDisk } from '../../lib/on-disk.js';
-import { isInMount, type NamedPath, PATH_LIST_FILE } from '../paths/list.js';
+import { isInMount, type NamedPath, PATH_LIST_FILE, readPathList } from '../paths/list.js';
 import { BOOT_LIST_FILE, readBootList } from './boot-list.js';
 
 type View = (hostPath: string) => string;
@@ -37,10 +36,12 @@ export async function holdAtBoot(view: View, engineRun: string): Promise<void> {
 
 /** A volume that this host stores stays mounted while Docker restarts, so its containers need not wait. */
 async function withoutVolume(view: View, paths: readonly NamedPath[]): Promise<NamedPath[]> {
-  // A user who makes plain directories of the paths without the plugin deletes only that file.
-  if (paths.length === 0 || !existsSync((await locateOnHost(view, PATH_LIST_FILE)).inPlugin)) return [];
+  if (paths.length === 0) return [];
+  // A user can take a path from a disabled plugin by hand. Nothing would start its containers then.
+  const listed = await readPathList((await locateOnHost(view, PATH_LIST_FILE)).inPlugin).catch(() => null);
+  const isListed = (path: string) => listed?.mounts.some((one) => one.path === path) ?? true;
   const ofVolumes = (await readHostMounts(view)).filter(isOfVolume);
-  const missing = paths.filter(({ path }) => mountAt(ofVolumes, path) === undefined);
+  const missing = paths.filter(({ path }) => isListed(path) && mountAt(ofVolumes, path) === undefined);
   const root = await findHostRoot(view);
   return Promise.all(missing.map((one) => withoutMisleadingName(root, one)));
 }

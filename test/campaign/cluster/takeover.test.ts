@@ -237,7 +237,7 @@ test('a volume is taken over from a host that lost its power, and that host clea
   expect(await inside(b, 'user', 'cat /data/file')).toBe('b');
 });
 
-test('after a power failure of the host with the data, containers on other hosts get errors until they are restarted', async () => {
+test('after a power failure of the host with the data, containers without a restart policy on other hosts get errors until they are restarted', async () => {
   await createVolume(a, 'db', { size: '200M' });
   await startIdle(b, 'user', 'db');
   await inside(b, 'user', 'echo synced > /data/file; sync /data/file');

@@ -98,9 +98,14 @@ it('holds nothing, and has no list, after the last path is gone', async () => {
   expect(await heldWith()).toEqual([]);
 });
 
-it('holds nothing after a user has deleted the list of paths', async () => {
-  fs.rmSync(view(PATH_LIST_FILE));
-  expect(await heldWith()).toEqual([]);
+it('holds nothing for a path that a user has deleted from the list of paths', async () => {
+  await pathList.delete('db');
+  expect(await heldWith()).toEqual(['mail']);
+});
+
+it('holds the containers although the list of paths is damaged', async () => {
+  write(PATH_LIST_FILE, '{');
+  expect(await heldWith()).toEqual(['db', 'inside', 'linked', 'mail']);
 });
 
 it('names a damaged list, which the plugin replaces', async () => {
