@@ -22,8 +22,8 @@ export interface Evidence {
   readonly containers: ReadonlyMap<string, ObservedContainer>;
   /** By container ID. */
   readonly failedStarts: ReadonlyMap<string, FailedStart>;
-  /** The `attempts` of the steps that the plugin has carried out. */
-  readonly attempted: Pick<ReadonlySet<string>, 'has'>;
+  /** The `attempts` of the steps that had ended when the containers were inspected. */
+  readonly attempted: ReadonlySet<string>;
 }
 
 export interface ObservedContainer extends ContainerState {

@@ -18,7 +18,7 @@ import type { VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';
 import { lastUseElsewhere } from '../records/volume.js';
 import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
-import type { Evidence, ObservedContainer, PathCondition } from './evidence.js';
+import type { Evidence, ObservedContainer } from './evidence.js';
 import { Executor, volumesOf } from './executor.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { BootHolds, type HoldsDeps } from './holds.js';
@@ -32,8 +32,7 @@ interface Deps
   readonly work: VolumeWork;
 }
 
-interface Observation extends InspectionResult {
-  readonly paths: readonly PathCondition[];
+interface Observation extends InspectionResult, Pick<Evidence, 'attempted' | 'paths'> {
   readonly broken: readonly ObservedContainer[];
 }
 
@@ -59,7 +58,7 @@ export class WaitingContainers {
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
   readonly #executor: Executor;
-  #observed: Observation = { containers: new Map(), stopped: [], paths: [], broken: [] };
+  #observed: Observation = { containers: new Map(), stopped: [], paths: [], broken: [], attempted: new Set() };
   #plan: readonly Step[] = [];
   /** By container ID. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
@@ -205,10 +204,10 @@ export class WaitingContainers {
     this.#pollAtMs = Infinity;
     await Promise.all([this.#failedStarts.load(ctx), this.holds.loaded]);
     const paths = await this.holds.observePaths();
-    const busy = this.#executor.running();
+    const [busy, attempted] = [this.#executor.running(), new Set(this.#executor.attempted.keys())];
     const inspected = await this.#inspection.run(ctx, { ...this.#evidence(), paths }, busy);
     const broken = await findBrokenContainers(ctx, this.#deps, paths, busy);
-    this.#observed = { ...inspected, paths, broken };
+    this.#observed = { ...inspected, paths, broken, attempted };
     await this.#updateNotes(ctx);
     this.#replan();
     this.#releaseHolds();
@@ -275,7 +274,6 @@ export class WaitingContainers {
       networks: this.#networks,
       projects: this.holds.projects,
       failedStarts: this.#failedStarts.notes,
-      attempted: this.#executor.attempted,
     };
   }
 
