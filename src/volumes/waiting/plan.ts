@@ -12,7 +12,7 @@ import { plain } from '../../lib/text.js';
 import { isInMount } from '../paths/list.js';
 import { isStoredOn } from '../records/volume.js';
 import type { Confirmation, DeadVolume, Evidence, ObservedContainer, PathCondition } from './evidence.js';
-import { type Obstacle, volumeObstacle } from './volume-condition.js';
+import { type Blocker, volumeBlocker } from './volume-condition.js';
 
 export interface Step {
   readonly action: 'start' | 'restart' | 'wait' | 'report';
@@ -47,16 +47,16 @@ function stepOf(container: ObservedContainer, evidence: Evidence, dependants: st
   const ofNeeded = needed.flatMap((other) => stepOf(other, evidence, [...dependants, container.id]) ?? []);
   const start = repeatedStart(container, ofNeeded.length > 0, evidence) ?? missedStart(container, evidence);
   if (!start) return null;
-  const obstacles = [
+  const blockers = [
     ...pluginVolumeNames(container, evidence).flatMap(
-      (one) => volumeObstacle(one, container, evidence) ?? [],
+      (one) => volumeBlocker(one, container, evidence) ?? [],
     ),
     ...pathsOf(container, evidence).flatMap((path) => (path.isMounted ? [] : waitsForPath(path))),
-    ...ofNeeded.map(dependencyObstacle),
+    ...ofNeeded.map(dependencyBlocker),
     ...needed.filter(({ state }) => state === 'starting').map(waitsFor),
-    ...refusalObstacles(container, evidence),
+    ...refusalBlockers(container, evidence),
   ];
-  return { ...start, ...(obstacles.find(({ action }) => action === 'report') ?? obstacles[0]) };
+  return { ...start, ...(blockers.find(({ action }) => action === 'report') ?? blockers[0]) };
 }
 
 /**
@@ -152,21 +152,21 @@ function hasWaited({ id, dependencies }: ObservedContainer, { containers, failed
   return failedStarts.has(id) && dependencies.every(isUp);
 }
 
-function refusalObstacles({ id }: ObservedContainer, { failedStarts }: Evidence): Obstacle[] {
+function refusalBlockers({ id }: ObservedContainer, { failedStarts }: Evidence): Blocker[] {
   const isRefused = failedStarts.get(id)?.end === 'refused';
   return isRefused ? [{ action: 'report', cause: 'its volume was in use at its last start' }] : [];
 }
 
-function dependencyObstacle({ action, container }: Step): Obstacle {
+function dependencyBlocker({ action, container }: Step): Blocker {
   if (action !== 'report') return waitsFor(container);
   return { action, cause: `it needs container ${container.name}, which the plugin does not start` };
 }
 
-function waitsFor({ name }: ObservedContainer): Obstacle {
+function waitsFor({ name }: ObservedContainer): Blocker {
   return { action: 'wait', cause: `container ${name}` };
 }
 
-function waitsForPath({ path, volume }: PathCondition): Obstacle {
+function waitsForPath({ path, volume }: PathCondition): Blocker {
   return { action: 'wait', cause: `volume ${volume}, which is not mounted at ${plain(path)}` };
 }
 
@@ -187,16 +187,16 @@ function stepForDeadDevice(container: ObservedContainer, evidence: Evidence): St
   if (!deadDevice) return null;
   const cause = describeDeath(deadDevice);
   const attempts = [`${id} after a device has died at ${String(deadDevice.notedAtMs)}`];
-  const obstacles = pluginVolumeNames(container, evidence).flatMap(
-    (name) => volumeObstacle(name, container, evidence) ?? [],
+  const blockers = pluginVolumeNames(container, evidence).flatMap(
+    (name) => volumeBlocker(name, container, evidence) ?? [],
   );
   const needsUser =
     !hasRestartPolicy ||
     !mayRestart(container, attempts, evidence) ||
     !isMendedByMount(container, deadDevice, evidence) ||
-    obstacles.some(({ action }) => action === 'report');
+    blockers.some(({ action }) => action === 'report');
   if (needsUser) return { action: 'report', container, cause };
-  return { action: obstacles.length > 0 ? 'wait' : 'restart', container, cause, attempts };
+  return { action: blockers.length > 0 ? 'wait' : 'restart', container, cause, attempts };
 }
 
 /**

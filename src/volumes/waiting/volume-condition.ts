@@ -12,13 +12,13 @@ import { lastUseElsewhere, storingNode } from '../records/volume.js';
 import type { Evidence } from './evidence.js';
 
 /** A condition that a container does not meet. It can wait for it, or it needs its user. */
-export interface Obstacle {
+export interface Blocker {
   readonly action: 'wait' | 'report';
   readonly cause: string;
 }
 
 /** Returns what keeps the container from using this volume, or null if nothing is known. */
-export function volumeObstacle(name: string, container: ContainerState, evidence: Evidence): Obstacle | null {
+export function volumeBlocker(name: string, container: ContainerState, evidence: Evidence): Blocker | null {
   const { records } = evidence;
   const volume = evidence.volumes.get(name);
   if (!volume && !records.complete)
@@ -27,11 +27,11 @@ export function volumeObstacle(name: string, container: ContainerState, evidence
     return { action: 'report', cause: `its volume ${name} was removed, or replaced by a new one` };
   if (wasUsedElsewhere(volume, container, evidence))
     return { action: 'report', cause: `${otherUseOf(volume, evidence)} its volume ${name} meanwhile` };
-  return hostObstacle(volume, evidence);
+  return hostBlocker(volume, evidence);
 }
 
-/** Returns an obstacle only if the host with the data is known to be unavailable. */
-function hostObstacle(volume: VolumeRecord, { node, records, liveness }: Evidence): Obstacle | null {
+/** Returns a blocker only if the host with the data is known to be unavailable. */
+function hostBlocker(volume: VolumeRecord, { node, records, liveness }: Evidence): Blocker | null {
   const host = storingNode(volume) ?? node;
   if (host === node || !isUnavailable(liveness, host)) return null;
   return {
