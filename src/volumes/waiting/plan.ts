@@ -48,9 +48,7 @@ function stepOf(container: ObservedContainer, evidence: Evidence, dependants: st
   const start = repeatedStart(container, ofNeeded.length > 0, evidence) ?? missedStart(container, evidence);
   if (!start) return null;
   const blockers = [
-    ...pluginVolumeNames(container, evidence).flatMap(
-      (one) => volumeBlocker(one, container, evidence) ?? [],
-    ),
+    ...pluginVolumeNames(container, evidence).flatMap((one) => volumeBlocker(one, container, evidence) ?? []),
     ...pathsOf(container, evidence).flatMap((path) => (path.isMounted ? [] : waitsForPath(path))),
     ...ofNeeded.map(dependencyBlocker),
     ...needed.filter(({ state }) => state === 'starting').map(waitsFor),

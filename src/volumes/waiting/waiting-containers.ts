@@ -58,7 +58,13 @@ export class WaitingContainers {
   readonly #failedStarts: FailedStarts;
   readonly #inspection: Inspection;
   readonly #executor: Executor;
-  #observed: Observation = { containers: new Map(), stopped: [], paths: [], broken: [], attempted: new Set() };
+  #observed: Observation = {
+    containers: new Map(),
+    stopped: [],
+    paths: [],
+    broken: [],
+    attempted: new Set(),
+  };
   #plan: readonly Step[] = [];
   /** By container ID. */
   #problems: ReadonlyMap<string, ContainerProblem> = new Map();
