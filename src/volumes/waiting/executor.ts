@@ -173,7 +173,7 @@ function keyOf(steps: readonly Step[]): string {
   return ids.toSorted().join(' ');
 }
 
-/** One mount can cause many restarts. They run one after the other, because containers may share a network. */
+/** Restarts run one after the other, because containers may share a network. */
 function groupOf({ action, container: { deadDevice, id, project } }: Step): string {
   if (action === 'restart') return deadDevice ? `restart ${project}` : 'restart';
   return `start ${project === '' ? id : project}`;
