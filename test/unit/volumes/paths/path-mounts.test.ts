@@ -1,6 +1,7 @@
 /** The volume `db` belongs at a path of a host in memory. The tests let the time pass. */
 import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { DEPENDS_ON_LABEL, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { HostConfig } from '../../../../src/docker/shapes.js';
 import type { PathMount } from '../../../../src/volumes/paths/list.js';
@@ -277,6 +278,19 @@ describe('a stopped container', () => {
     await createFailed('both', PATH, { ...ALWAYS, Binds: [`${PATH}:/data`, '/srv/gone:/gone'] });
     await createFailed('app', PATH);
     await afterChecks(starts, ['start app']);
+  });
+
+  it('starts in the order of its project, and before those in its network', async () => {
+    const failed = (name: string, Error: string) => host.engine.troubles.set(name, { State: { Running: false, Error } });
+    for (const [name, needs] of [['web', 'db:service_started'], ['db', '']] as const) {
+      const Labels = { [PROJECT_LABEL]: 'shop', 'com.docker.compose.service': name, [DEPENDS_ON_LABEL]: needs };
+      await host.engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig: { Binds: [`${PATH}:/data`], ...ALWAYS } });
+      failed(name, 'operation not permitted');
+    }
+    await create('side', '/opt', { ...ALWAYS, NetworkMode: 'container:web' });
+    failed('side', 'cannot join network of a non running container');
+    host.engine.onChange = (change) => host.engine.troubles.delete(change.replace('start ', ''));
+    await afterChecks(starts, ['start db', 'start web', 'start side']);
   });
 
   it('is reported while its volume cannot be mounted', async () => {

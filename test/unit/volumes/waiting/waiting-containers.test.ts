@@ -247,6 +247,16 @@ describe('a container whose start has failed', () => {
     expect(starts()).toHaveLength(33);
   });
 
+  it('keeps its pause if the plugin inspects the containers during a slow start', async () => {
+    await failStart('app');
+    vi.spyOn(engine, 'start').mockImplementationOnce(() => pass().then(() => false));
+    await pass();
+    await pass(1);
+    expect(starts()).toHaveLength(1);
+    await pass(5000);
+    expect(starts()).toHaveLength(2);
+  });
+
   it('is not started while the host of any of its volumes is down, and delays no other container', async () => {
     await failStart('far', { volumes: ['logs', 'db'] });
     for (const name of ['first', 'second', 'near']) {
