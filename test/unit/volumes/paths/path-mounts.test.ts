@@ -281,10 +281,22 @@ describe('a stopped container', () => {
   });
 
   it('starts in the order of its project, and before those in its network', async () => {
-    const failed = (name: string, Error: string) => host.engine.troubles.set(name, { State: { Running: false, Error } });
-    for (const [name, needs] of [['web', 'db:service_started'], ['db', '']] as const) {
-      const Labels = { [PROJECT_LABEL]: 'shop', 'com.docker.compose.service': name, [DEPENDS_ON_LABEL]: needs };
-      await host.engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig: { Binds: [`${PATH}:/data`], ...ALWAYS } });
+    const failed = (name: string, Error: string) =>
+      host.engine.troubles.set(name, { State: { Running: false, Error } });
+    for (const [name, needs] of [
+      ['web', 'db:service_started'],
+      ['db', ''],
+    ] as const) {
+      const Labels = {
+        [PROJECT_LABEL]: 'shop',
+        'com.docker.compose.service': name,
+        [DEPENDS_ON_LABEL]: needs,
+      };
+      await host.engine.create(ctx, 'containers', name, {
+        Image: 'app',
+        Labels,
+        HostConfig: { Binds: [`${PATH}:/data`], ...ALWAYS },
+      });
       failed(name, 'operation not permitted');
     }
     await create('side', '/opt', { ...ALWAYS, NetworkMode: 'container:web' });
