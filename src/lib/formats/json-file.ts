@@ -1,7 +1,7 @@
 /** Reads and writes the JSON files of the plugin. */
 import { readFile } from 'node:fs/promises';
 import { AppError, hasCode } from '../../errors.js';
-import { writeFileAtomic } from '../files.js';
+import { removeDurably, writeFileAtomic } from '../files.js';
 import type { Format } from './format.js';
 
 /**
@@ -25,13 +25,15 @@ export async function readJsonFile<Value extends object>(
 
 /**
  * Replaces the file as `writeFileAtomic` does, and keeps its fields that this version does not know.
+ * @param value null removes the file
  * @throws AppError `conflict` if a newer version of the plugin has written it
  */
 export async function writeJsonFile<Value extends object>(
   file: string,
   format: Format<Value>,
-  value: Readonly<NoInfer<Value>>,
+  value: Readonly<NoInfer<Value>> | null,
 ): Promise<void> {
+  if (value === null) return removeDurably(file);
   // Replacing a file that cannot be read is its repair.
   const stored = await readFile(file, 'utf8').catch(() => null);
   await writeFileAtomic(file, format.encodeOver(stored, value, subjectOf(format)));

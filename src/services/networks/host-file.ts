@@ -2,7 +2,6 @@
 import { z } from 'zod';
 import { endpointShape } from '../../docker/shapes.js';
 import type { SwarmState } from '../../docker/swarm-control.js';
-import { removeDurably } from '../../lib/files.js';
 import { Format } from '../../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 
@@ -62,8 +61,7 @@ export class HostFile {
 
   async change(changes: Partial<HostState>): Promise<void> {
     const state = { ...(await this.read()), ...changes };
-    if (isEmpty(state)) await removeDurably(this.#file);
-    else await writeJsonFile(this.#file, hostFormat, state);
+    await writeJsonFile(this.#file, hostFormat, isEmpty(state) ? null : state);
     this.#state = state;
   }
 }

@@ -4,7 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { removeDurably, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { Format } from '../../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { asObject } from '../../lib/json.js';
@@ -139,8 +139,7 @@ export class PathList {
         ({ path }) => !changed.mounts.some((one) => one.path === path),
       );
       await this.#noteFormerPaths(former.map(({ path }) => path));
-      if (changed.mounts.length === 0) await removeDurably(this.#file);
-      else await writeJsonFile(this.#file, pathListFormat, changed);
+      await writeJsonFile(this.#file, pathListFormat, changed.mounts.length > 0 ? changed : null);
       this.#stored = changed;
     });
   }

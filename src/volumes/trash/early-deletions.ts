@@ -5,7 +5,6 @@
  * A pool purges also while etcd is unavailable. So a report waits in a file of this host until it is
  * delivered. A kill can repeat the event and the notification.
  */
-import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
@@ -114,10 +113,10 @@ export class EarlyDeletions {
 
   /** On a full disk, the reports wait only in memory. */
   async #save(ctx: Ctx): Promise<void> {
-    const write = () =>
-      this.#pending.size === 0
-        ? rm(this.#file, { force: true })
-        : writeJsonFile(this.#file, reportsFormat, { deletions: [...this.#pending.values()] });
+    const write = () => {
+      const deletions = [...this.#pending.values()];
+      return writeJsonFile(this.#file, reportsFormat, deletions.length > 0 ? { deletions } : null);
+    };
     await this.#locks.run('file', ctx.signal, write).catch((err: unknown) => {
       ctx.log.debug({ err }, 'cannot save the reports about purges');
     });

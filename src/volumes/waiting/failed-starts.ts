@@ -3,7 +3,6 @@
  * them, whether the plugin refused the mount, and whether the container waited for another one. The notes are
  * in a file, so they survive a reboot.
  */
-import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import type { ContainerState } from '../../docker/container-state.js';
@@ -208,8 +207,7 @@ export class FailedStarts {
     const text = JSON.stringify(containers);
     if (text === this.#saved) return;
     try {
-      if (this.#notes.size === 0) await rm(this.#file, { force: true });
-      else await writeJsonFile(this.#file, notesFormat, { containers });
+      await writeJsonFile(this.#file, notesFormat, this.#notes.size > 0 ? { containers } : null);
       this.#saved = text;
     } catch (err) {
       log.debug({ err }, 'cannot save the notes about containers that wait for their volumes: retrying');

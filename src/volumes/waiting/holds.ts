@@ -1,5 +1,5 @@
 /** Knows which projects and paths keep containers from running, and keeps the list for the next boot. */
-import { mkdir, rm } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
@@ -135,11 +135,8 @@ export class BootHolds {
     const { dataRoot } = await engine.info(ctx);
     const list = { ...this.#wanted(), dataRoot };
     const file = paths.view(BOOT_LIST_FILE);
-    if (list.projects.length + list.paths.length === 0) await rm(file, { force: true });
-    else {
-      await mkdir(dirname(file), { recursive: true });
-      await writeJsonFile(file, bootListFormat, list);
-    }
+    await mkdir(dirname(file), { recursive: true });
+    await writeJsonFile(file, bootListFormat, list.projects.length + list.paths.length > 0 ? list : null);
     this.#list = list;
   }
 
