@@ -8,7 +8,8 @@ export const repositoryNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
 const line = z.string().regex(/^[^\p{Cc}]{1,2000}$/u);
 const pem = z.string().min(1).max(20_000);
 
-export const credentialsShape = z.strictObject({
+export /** What the server of a repository asks for. */
+const credentialsShape = z.strictObject({
   /** S3: the ID of the access key. REST: the user. */
   user: line.optional(),
   /** S3: the secret key. REST: the user's password. */
@@ -16,8 +17,6 @@ export const credentialsShape = z.strictObject({
   /** SFTP: a private key without a passphrase. */
   sshKey: pem.optional(),
 });
-/** What the server of a repository asks for. */
-export type RepositoryCredentials = z.infer<typeof credentialsShape>;
 
 /** The fields that say how restic reaches and opens a repository. */
 export const repositoryAccessShape = z.object({

@@ -21,7 +21,6 @@ const projectShape = z.strictObject({
   directory: realPath,
   files: z.array(fileShape),
 });
-export type AgreedProject = z.infer<typeof projectShape>;
 
 const directoryShape = z.strictObject({
   backup: backupShape,
