@@ -8,8 +8,8 @@ export const repositoryNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/;
 const line = z.string().regex(/^[^\p{Cc}]{1,2000}$/u);
 const pem = z.string().min(1).max(20_000);
 
-export /** What the server of a repository asks for. */
-const credentialsShape = z.strictObject({
+/** What the server of a repository asks for. */
+export const credentialsShape = z.strictObject({
   /** S3: the ID of the access key. REST: the user. */
   user: line.optional(),
   /** S3: the secret key. REST: the user's password. */
