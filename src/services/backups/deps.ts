@@ -1,4 +1,5 @@
 import type { KeyedMutex } from '../../lib/keyed-mutex.js';
+import type { CopiesApi } from '../copies/front.js';
 import type { Core } from '../core.js';
 import type { Projects } from '../projects/front.js';
 import type { ProjectSummaries } from './projects/summaries.js';
@@ -29,8 +30,5 @@ export interface BackupDeps extends Core {
   readonly summaries: ProjectSummaries;
   /** For how long a scheduled backup may hold writers. */
   readonly maxHoldMs: number;
-  /** How long a container without a health check must keep running in a rehearsal. */
-  readonly settleMs: number;
-  /** Sets a parameter of the host's kernel, by its path below /proc/sys. */
-  readonly setSysctl: (name: string, value: string) => Promise<void>;
+  readonly copies: CopiesApi;
 }

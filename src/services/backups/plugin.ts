@@ -4,7 +4,7 @@ import type { Ctx } from '../../context.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
-import { copiesPlugin, sysctlWriter } from '../copies/front.js';
+import { copiesPlugin } from '../copies/front.js';
 import { cloneRoutes } from './projects/clone-routes.js';
 import { backupCloneKind } from './projects/clones.js';
 import { Rehearsals } from './projects/rehearsal.js';
@@ -47,8 +47,6 @@ import { Verifications } from './watch/verification.js';
 
 /** Lists the URLs of the repositories that root on this host has named. */
 const ALLOWED_FILE = 'allowed-repositories';
-/** Most programs that cannot use their data exit within this time. */
-const SETTLE_MS = 5000;
 
 export const plugin: ServicePlugin<BackupsHealth> = {
   status,
@@ -101,7 +99,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...backupWatchRoutes(ctx, integrity, verifications, lostBackups),
         ...backupPlanRoutes(ctx, deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
-        ...cloneRoutes(ctx, deps, apiOf(copiesPlugin)),
+        ...cloneRoutes(ctx, deps),
         ...projectRoutes,
       ],
       schedules: [new ProofSchedules(deps, verifications, rehearsals), making.schedules, lostBackups],
@@ -135,8 +133,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
     reports,
     summaries: new ProjectSummaries(core),
     maxHoldMs: settingOf(core.config, maxHoldSetting),
-    settleMs: SETTLE_MS,
-    setSysctl: sysctlWriter(core.paths.view),
+    copies: apiOf(copiesPlugin),
   };
 }
 

@@ -1,5 +1,6 @@
 /**
- * Makes and removes the copies of this host. The command starts them, because only it has Compose.
+ * Makes and removes the copies of this host. The command starts them with Compose. The plugin starts only
+ * one that it checks and removes itself (start.ts).
  *
  * INVARIANTS
  * - The record of a copy names all its parts before the first one exists, and goes after the last.
@@ -9,6 +10,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asObject } from '../../lib/json.js';
@@ -22,7 +24,8 @@ import { composeFileOf } from './compose/file.js';
 import { withNextVersion } from './compose/next-version.js';
 import { closeBridges, removeContainers } from './containers.js';
 import type { CopyDeps } from './deps.js';
-import { checkDirectory, removeDirectory, writeDirectory } from './directory.js';
+import { checkDirectory, removeDirectory, ROOT, writeDirectory } from './directory.js';
+import type { Site } from './isolation/stand-ins.js';
 import { Leases } from './leases.js';
 import { type Origin, presentOrigin, snapshotOrigin } from './origin.js';
 import { type CopyLimits, type CopyPlan, planCopy } from './plan.js';
@@ -30,8 +33,10 @@ import { choosePorts } from './ports.js';
 import { Pulls } from './pulls.js';
 import type { CopyRecord } from './record.js';
 import type { CopyRequest } from './request.js';
+import { createRestored, removeRestored, restoredPathOf } from './restored.js';
+import { containersOf, type PlannedCopy, startAndCheck, type Verdict } from './start.js';
 import { TrialSpace } from './trial-space.js';
-import { cloneVolumes, removeVolumes, restoreVolume } from './volumes.js';
+import { cloneVolumes, removeVolumes } from './volumes.js';
 
 /** A new copy, which does not run yet. It has no secrets. */
 export interface NewCopy extends CopyRecord, CopyLimits {
@@ -39,9 +44,18 @@ export interface NewCopy extends CopyRecord, CopyLimits {
   readonly services: readonly string[];
 }
 
+/** If it has neither a service nor a failure, nothing was made. */
+export type CheckedCopy = CopyLimits & Verdict;
+
+/** What other services can do with copies. */
+export type CopiesApi = Pick<Copies, 'create' | 'createAndCheck' | 'preview' | 'release'>;
+
+interface Created extends PlannedCopy {
+  readonly copy: CopyRecord;
+}
+
 /** In the state directory. Programs that manage stacks would take a trial beside its project for a stack. */
 export const TRIALS = 'trials';
-const ROOT = { uid: 0, gid: 0 };
 
 export class Copies {
   readonly pulls: Pulls;
@@ -84,11 +98,38 @@ export class Copies {
    * @param origin for a state that another service has, such as a backup
    * @throws `invalid_argument`; `not_found`; `conflict` if the name or the directory is taken
    */
-  create(caller: Ctx, request: CopyRequest, origin?: Origin): Promise<NewCopy> {
-    const { id, isPreview, name } = request;
-    const signals = [caller.signal, ...(isPreview ? [] : [this.#leases.signalOf(id)])];
-    const ctx = { ...caller, signal: AbortSignal.any(signals) };
-    return this.#locks.run(parseProjectName(name), ctx.signal, () => this.#create(ctx, request, origin));
+  async create(caller: Ctx, request: CopyRequest, origin?: Origin): Promise<NewCopy> {
+    const { copy, plan } = await this.#createLocked(caller, request, origin);
+    return viewOf(copy, plan);
+  }
+
+  /**
+   * Makes a copy without a network, starts it, and waits until it works or has failed. It stays until
+   * `release`, or until the plugin ends.
+   * @throws as `create`
+   */
+  async createAndCheck(
+    ctx: Ctx,
+    { id, name }: Pick<CopyRequest, 'id' | 'name'>,
+    origin: Origin,
+  ): Promise<CheckedCopy> {
+    this.#leases.hold(id);
+    const request = { id, name, project: origin.project, allowsNetwork: false };
+    const created = await this.#createLocked(ctx, request, origin);
+    const { empty, leftOut, readOnly, services } = created.plan;
+    const verdict =
+      services.length === 0 ? { healthy: [], unchecked: [] } : await startAndCheck(ctx, this.#deps, created);
+    return { ...verdict, empty, leftOut, readOnly };
+  }
+
+  /**
+   * Returns the containers that a copy would have, with placeholders for its name and its directories. They
+   * contain secrets.
+   */
+  async preview(ctx: Ctx, origin: Origin): Promise<SavedContainer[]> {
+    const copy = { id: 'ID', name: 'COPY', directory: 'COPY' };
+    const site = { ...copy, ...(await this.#surroundings(ctx)), restoredPath: 'RESTORED' };
+    return containersOf({ copy, origin, plan: await planCopy(ctx, this.#deps, origin, site) });
   }
 
   /**
@@ -122,6 +163,7 @@ export class Copies {
         await failPoint('after a copy has lost its containers');
         await removeVolumes(ctx, deps, copy);
         await removeDirectory(ctx, deps, copy);
+        await removeRestored(ctx, deps, copy);
         await deps.store.delete(name);
       } catch (reason) {
         this.#queue.retryLater(id);
@@ -143,28 +185,27 @@ export class Copies {
     return null;
   }
 
-  async #create(ctx: Ctx, request: CopyRequest, given: Origin | undefined): Promise<NewCopy> {
+  #createLocked(caller: Ctx, request: CopyRequest, origin: Origin | undefined): Promise<Created> {
+    const { id, isPreview, name } = request;
+    const signals = [caller.signal, ...(isPreview ? [] : [this.#leases.signalOf(id)])];
+    const ctx = { ...caller, signal: AbortSignal.any(signals) };
+    return this.#locks.run(parseProjectName(name), ctx.signal, () => this.#create(ctx, request, origin));
+  }
+
+  async #create(ctx: Ctx, request: CopyRequest, given: Origin | undefined): Promise<Created> {
     const deps = this.#deps;
-    const { engine, pathMounts, store, userDisk } = deps;
+    const { engine, store } = deps;
     const { allowsNetwork, id, isPreview, maxHoldMs, name, project, without } = request;
     await this.#rejectTakenName(ctx, name);
-    const [origin, { version: engineVersion }] = await Promise.all([
+    const [origin, { engineVersion, mountpoints }] = await Promise.all([
       given ?? this.#originOf(ctx, request),
-      engine.info(ctx),
+      this.#surroundings(ctx),
     ]);
     const directory = await this.#directoryOf(ctx, request, origin);
-    const mountpoints = [
-      ...new Set([...(await userDisk.mountpoints()), ...pathMounts.all().map((one) => one.path)]),
-    ];
-    const plan = await planCopy(
-      ctx,
-      deps,
-      origin,
-      { directory, engineVersion, id, mountpoints, name },
-      without,
-    );
     const { parts, restoration } = origin;
-    const restored = restoration && `${name}_backup-${id}`;
+    const restoredPath = restoration && restoredPathOf(deps, restoration.pool, id);
+    const site = { directory, engineVersion, id, mountpoints, name, restoredPath };
+    const plan = await planCopy(ctx, deps, origin, site, without);
     const copy: CopyRecord = {
       id,
       name,
@@ -172,14 +213,13 @@ export class Copies {
       source: origin.source,
       createdAt: new Date().toISOString(),
       directory,
-      volumes: [...plan.clones.values(), ...(restored ? [restored] : [])],
-      restored,
+      volumes: [...plan.clones.values()],
+      restoredIn: restoration?.pool,
       held: parts ? [] : [...plan.clones.keys()],
       ports: await choosePorts(origin, plan, await store.all()),
       isKept: false,
     };
-    const result = viewOf(copy, plan);
-    if (isPreview || result.services.length === 0) return result;
+    if (isPreview || viewOf(copy, plan).services.length === 0) return { copy, origin, plan };
 
     await store.save(copy);
     // The lease may have ended before its copy had a record.
@@ -193,9 +233,16 @@ export class Copies {
     };
     const cloning = cloneVolumes(ctx, deps, { clones: plan.clones, copy, maxHoldMs, parts });
     await settleAll([cloning, write()]);
-    if (restoration) await restoreVolume(ctx, deps, copy, restoration);
+    if (restoration) await createRestored(ctx, deps, id, restoration, plan);
     if (request.next && !ctx.signal.aborted) this.#space.watch(copy);
-    return result;
+    return { copy, origin, plan };
+  }
+
+  async #surroundings(ctx: Ctx): Promise<Pick<Site, 'engineVersion' | 'mountpoints'>> {
+    const { engine, pathMounts, userDisk } = this.#deps;
+    const [{ version }, ofDisks] = await Promise.all([engine.info(ctx), userDisk.mountpoints()]);
+    const mountpoints = [...new Set([...ofDisks, ...pathMounts.all().map((one) => one.path)])];
+    return { engineVersion: version, mountpoints };
   }
 
   async #originOf(ctx: Ctx, { next, project, snapshot }: CopyRequest): Promise<Origin> {

@@ -9,4 +9,6 @@ export interface CopyDeps extends Core {
   readonly snapshots: SnapshotService;
   readonly store: CopyStore;
   readonly setSysctl: SetSysctl;
+  /** How long a container without a health check must run in a copy that the plugin checks. */
+  readonly settleMs: number;
 }

@@ -18,6 +18,7 @@ import { plain } from '../../lib/text.js';
 import type { CopyDeps } from './deps.js';
 import type { CopyRecord } from './record.js';
 
+export const ROOT = { uid: 0, gid: 0 };
 const MARKER = '.openebs-copy';
 const EMPTY = `cd /copy; find . -xdev -mindepth 1 ! -path ./${MARKER} -delete; rm ${MARKER}`;
 
@@ -43,9 +44,15 @@ export async function checkDirectory(
   return directory;
 }
 
+/** Describes a new, empty directory of root. */
+export function directoryItem(name: string, mode: number): TarItem {
+  const entry = { ...ROOT, name, type: 'directory', mode, mtime: new Date(), linkname: null };
+  return { entry, content: Buffer.alloc(0) };
+}
+
 /** What the directory gets. */
 export interface CopyFiles {
-  readonly composeFile: string;
+  readonly composeFile?: string;
   readonly trees: readonly Tree[];
   readonly owner: Pick<FileRights, 'gid' | 'uid'>;
 }
@@ -53,7 +60,7 @@ export interface CopyFiles {
 export async function writeDirectory(
   ctx: Ctx,
   { userDisk }: CopyDeps,
-  { directory, id }: CopyRecord,
+  { directory, id }: Pick<CopyRecord, 'directory' | 'id'>,
   { composeFile, owner, trees }: CopyFiles,
 ): Promise<void> {
   const top = path.basename(directory);
@@ -64,7 +71,7 @@ export async function writeDirectory(
   const items = [
     itemOf(top, 'directory', 0o700),
     itemOf(`${top}/${MARKER}`, 'file', 0o600, id),
-    itemOf(`${top}/compose.yaml`, 'file', 0o600, composeFile),
+    ...(composeFile === undefined ? [] : [itemOf(`${top}/compose.yaml`, 'file', 0o600, composeFile)]),
   ];
   await userDisk.place(ctx, { realPath: directory, items }, 'fail');
   for (const tree of trees) await userDisk.place(ctx, tree, 'overwrite');
@@ -74,7 +81,7 @@ export async function writeDirectory(
 export async function removeDirectory(
   ctx: Ctx,
   deps: CopyDeps,
-  { directory, id }: CopyRecord,
+  { directory, id }: Pick<CopyRecord, 'directory' | 'id'>,
 ): Promise<void> {
   const { jobs, userDisk } = deps;
   if ((await userDisk.kindOf(ctx, directory)) === 'missing') return;

@@ -1,8 +1,11 @@
 /** All that other services may use of copies. */
-export { aliasesOf, confined, networkOwnerOf, NO_OUTER_DNS } from './isolation/confinement.js';
-export { closeBridge, isolatingOptions, type SetSysctl, sysctlWriter } from './isolation/network.js';
-export { blockerOf, hasOwnProfile } from './isolation/restrictions.js';
+export { directoryItem } from './directory.js';
+export { confined } from './isolation/confinement.js';
+export { hasOwnProfile } from './isolation/restrictions.js';
 export { type CopyRequest, copyRequestShape } from './request.js';
-export type { Copies, NewCopy } from './copies.js';
-export { homeOf, type Origin } from './origin.js';
+export type { CheckedCopy, CopiesApi, NewCopy } from './copies.js';
+export { homeOf, type Origin, type Restoration, treesOfFiles } from './origin.js';
+export { allMountsOf } from './plan.js';
 export { plugin as copiesPlugin } from './plugin.js';
+export { poolForRestoring, restoredPathOf } from './restored.js';
+export { awaitSuccess } from './volumes.js';

@@ -29,13 +29,19 @@ export class Leases {
         'conflict',
         `another command is updating project ${updated ?? ''}: wait for its end`,
       );
-    const end = this.#leases.get(id)?.end ?? new AbortController();
-    this.#leases.set(id, { untilMs: performance.now() + LEASE_MS, updated, end });
+    const { end = new AbortController(), untilMs = 0 } = this.#leases.get(id) ?? {};
+    this.#leases.set(id, { untilMs: Math.max(untilMs, performance.now() + LEASE_MS), updated, end });
   }
 
-  /** 0 if it has ended, or has never begun. */
+  /** Begins a lease for work of this process. It lasts until `end`, or until the process ends. */
+  hold(id: string): void {
+    this.#leases.set(id, { untilMs: Infinity, updated: undefined, end: new AbortController() });
+  }
+
+  /** 0 if it has ended, or has never begun. At most `LEASE_MS`. */
   leftMs(id: string): number {
-    return Math.max(0, (this.#leases.get(id)?.untilMs ?? 0) - performance.now());
+    const leftMs = (this.#leases.get(id)?.untilMs ?? 0) - performance.now();
+    return Math.min(LEASE_MS, Math.max(0, leftMs));
   }
 
   /** Aborts at the end of the lease. */

@@ -1,6 +1,5 @@
 /** The state from which a copy is made: the project as it is now, or one of its snapshots. */
 import path from 'node:path';
-import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
 import { readEntries, type TarItem } from '../../docker/tar.js';
@@ -13,14 +12,19 @@ import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { type Deployment, type Place, rejectChangedPaths, type SavedVolume } from '../projects/front.js';
 import type { CopyDeps } from './deps.js';
 
-/** Data that another service writes into one new volume of the copy. */
+/** Data that another service writes into a directory of the copy (restored.ts). */
 export interface Restoration {
-  /** By the source of a mount: the name of its file or directory in that volume. */
+  /** The pool that has this directory: what `poolForRestoring` has returned. */
+  readonly pool: string;
+  /** By the source of a mount: the name of its file or directory in that directory. */
   readonly entries: ReadonlyMap<string, string>;
   /** The services that are not among the containers, and why. */
   readonly leftOut: readonly (readonly [service: string, why: string])[];
-  /** Begins the operation that creates the volume. Its parameters have the ID of the copy as `copy`. */
-  begin(ctx: Ctx, volume: string): Promise<OperationRecord>;
+  /**
+   * Fills the directory. An operation that it begins has the ID of the copy in its parameter `copy`.
+   * @param mounted the names of the entries that the copy mounts
+   */
+  restore(ctx: Ctx, mounted: readonly string[]): Promise<void>;
 }
 
 /** It contains secrets. */
@@ -127,8 +131,10 @@ function allIfNoneRan(containers: readonly SavedContainer[]): readonly SavedCont
 }
 
 /** Returns the small read-only mounts of a definition, and its single files, by their paths. */
-function treesOfFiles(files: readonly SavedFile[]): Map<string, readonly TarItem[]> {
-  const saved = files.filter(({ copy }) => copy !== null);
+export function treesOfFiles(files: readonly SavedFile[]): Map<string, readonly TarItem[]> {
+  const saved = files
+    .filter(({ copy }) => copy !== null)
+    .map((file) => ({ ...file, path: path.resolve('/', file.path) }));
   const sources = new Set(saved.flatMap(({ mount, path: file }) => [file, mount ?? file]));
   return new Map(
     Array.from(sources, (source) => {

@@ -5,7 +5,7 @@ import type { ServicePlugin } from '../service.js';
 import { snapshotsPlugin } from '../snapshots/front.js';
 import { copyRoutes } from './admin-routes.js';
 import { closeBridges } from './containers.js';
-import { Copies, TRIALS } from './copies.js';
+import { Copies, type CopiesApi, TRIALS } from './copies.js';
 import type { CopyDeps } from './deps.js';
 import { sysctlWriter } from './isolation/network.js';
 import { CopyStore } from './record.js';
@@ -13,8 +13,10 @@ import { CopyStore } from './record.js';
 /** Has a file for each copy. */
 const COPIES_DIRECTORY = 'copies';
 const [LEASES, BRIDGES] = ['leases', 'bridges'];
+/** Most programs that cannot use their data exit within this time. */
+const SETTLE_MS = 5000;
 
-export const plugin: ServicePlugin<Pick<Copies, 'create'>> = {
+export const plugin: ServicePlugin<CopiesApi> = {
   files: [COPIES_DIRECTORY, TRIALS],
   start(ctx, core, apiOf) {
     const { paths } = core;
@@ -25,6 +27,7 @@ export const plugin: ServicePlugin<Pick<Copies, 'create'>> = {
       snapshots: apiOf(snapshotsPlugin).snapshots,
       store,
       setSysctl: sysctlWriter(paths.view),
+      settleMs: SETTLE_MS,
     };
     const copies = new Copies(ctx, deps);
     deps.projects.extend({ isCopy: async (project) => (await store.names()).includes(project) });

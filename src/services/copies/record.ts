@@ -34,8 +34,10 @@ const copyShape = z.object({
   directory: z.string(),
   /** Its openebs volumes. */
   volumes: z.array(z.string()),
-  /** For a backup: the one of these that is mounted at `restoredPathOf`. */
+  /** A copy that an earlier version has made of a backup has this one of them mounted at `./restored`. */
   restored: z.string().optional(),
+  /** For a backup: the pool with the directory of its data. */
+  restoredIn: z.string().optional(),
   /** The volumes of the original that may have its temporary snapshot. */
   held: z.array(z.string()),
   ports: z.array(portShape),
@@ -46,10 +48,6 @@ const copyShape = z.object({
 /** A copy. It has no secrets. */
 export type CopyRecord = z.infer<typeof copyShape>;
 export const copyFormat = new Format('project copy', copyShape);
-
-export function restoredPathOf({ directory }: Pick<CopyRecord, 'directory'>): string {
-  return path.join(directory, 'restored');
-}
 
 const SUFFIX = '.json';
 

@@ -1,4 +1,5 @@
 /** The openebs volumes of a copy. */
+import path from 'node:path';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -8,8 +9,7 @@ import { asObject } from '../../lib/json.js';
 import { waitUntilCopied } from '../../volumes/requests/cloning.js';
 import { removeVolume } from '../../volumes/requests/removal.js';
 import type { CopyDeps } from './deps.js';
-import type { Restoration } from './origin.js';
-import { type CopyRecord, restoredPathOf } from './record.js';
+import type { CopyRecord } from './record.js';
 
 /** The name of the snapshot from which the clones of the present data are made. */
 function snapshotNameOf({ id }: CopyRecord): string {
@@ -61,23 +61,12 @@ async function createClone(ctx: Ctx, deps: CopyDeps, name: string, from: string)
   if (why !== undefined) throw new AppError('conflict', why);
 }
 
-/** Mounts the volume in the directory of the copy, because no older engine can mount a part of a volume. */
-export async function restoreVolume(
+/** @throws `conflict` with the error of the operation */
+export async function awaitSuccess(
   ctx: Ctx,
-  deps: CopyDeps,
-  copy: CopyRecord,
-  restoration: Restoration,
+  { operations }: Pick<CopyDeps, 'operations'>,
+  id: string,
 ): Promise<void> {
-  const { pathMounts, records } = deps;
-  const { name: project, restored: volume = '' } = copy;
-  await awaitSuccess(ctx, deps, (await restoration.begin(ctx, volume)).id);
-  const { id = '' } = (await records.fetch(ctx, volume)) ?? {};
-  const path = restoredPathOf(copy);
-  await pathMounts.add(ctx, { volume, id, project, path, named: path });
-  await pathMounts.mount(ctx, [volume]);
-}
-
-async function awaitSuccess(ctx: Ctx, { operations }: CopyDeps, id: string): Promise<void> {
   const { error, kind, state } = await operations.awaitEnd(ctx, id);
   if (state !== 'succeeded') throw new AppError('conflict', error || `the ${kind} for the copy was canceled`);
 }
@@ -93,7 +82,7 @@ export async function removeVolumes(ctx: Ctx, deps: CopyDeps, copy: CopyRecord):
   }
   if (copy.restored !== undefined) {
     await pathMounts.remove(ctx, copy.restored);
-    await pathMounts.unguard(ctx, restoredPathOf(copy));
+    await pathMounts.unguard(ctx, path.join(copy.directory, 'restored'));
   }
   for (const name of copy.volumes) {
     await work.locks.run(ctx, name, () => removeVolume(ctx, deps, name, { skipsTrash: true }));

@@ -13,6 +13,7 @@ export function leftovers(shop: Application): Promise<string> {
     docker ps -a --format '{{.Names}}' | grep -v ^openebs- | sort
     docker network ls --format '{{.Name}}'; docker volume ls -q; ls -A /srv
     find /var/lib/openebs/copies /var/lib/openebs/trials -mindepth 1 2>/dev/null || :
+    ls /var/lib/openebs/pools/default | grep copy- || :
     docker openebs snapshot ls | grep copy- || :
     docker openebs volume ls --deleted -q`);
 }

@@ -12,7 +12,7 @@ import type { LabHost } from '../../support/lab.js';
 import { recordsOf } from '../../support/product.js';
 
 const VICTIM = '/srv/victim';
-/** If it gets the whole temporary volume, it turns each copy into a link, which its restart then mounts. */
+/** If it gets the whole restored directory, it turns each copy into a link, which its restart then mounts. */
 const ESCAPE = `
   echo forged >/second/marker
   if [ -d /first ] && mkdir /first/.done; then
@@ -104,8 +104,7 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
     const copy = await waitFor(
       'the copy runs',
       async () =>
-        (await host.ok('ps', '-q', '--filter', 'label=openebs.rehearsal', '--filter', 'status=running')) ||
-        false,
+        (await host.ok('ps', '-q', '--filter', 'label=openebs.copy', '--filter', 'status=running')) || false,
       { timeoutMs: LONG_WAIT_MS },
     );
     try {
@@ -153,6 +152,9 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
     const printed = await rehearseShop(async (copy) => {
       const inCopy = (script: string) => host.ok('exec', copy, 'sh', '-ec', script);
       expect(await inCopy('cat /data/rows /note /conf/file')).toBe('rows\nnote\nconf');
+      // Other hosts can read each volume.
+      expect(await shop.run('docker openebs volume ls -q')).toBe('shop_data');
+      expect(await shop.run('stat -c "%u %a" /var/lib/openebs/pools/default/copy-*')).toBe('0 700');
       expect(await inCopy('grep " /tmp " /proc/mounts')).toContain('noexec');
       const status = await inCopy('cat /proc/1/status');
       expect(status).toMatch(/^NoNewPrivs:\s+1$/m);
@@ -163,7 +165,7 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
 
       // With all capabilities, which is more than the copy has.
       const pid = await host.ok('inspect', '-f', '{{.State.Pid}}', copy);
-      const network = await host.ok('network', 'ls', '-q', '--filter', 'label=openebs.rehearsal');
+      const network = await host.ok('network', 'ls', '-q', '--filter', 'label=openebs.copy');
       const mac = await host.shellOk(`ip -brief link show br-${network} | awk '{ print $3 }'`);
       const send = (word: string) =>
         host.shellOk(`nsenter -t ${pid} -n bash -ec '
@@ -204,8 +206,9 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
       code: 1,
       stdout: expect.stringContaining('has no regular file') as string,
     });
-    expect(await shop.run('docker ps -a; docker network ls; docker volume ls')).not.toMatch(
-      /rehearsal-|rehearse-/,
+    const places = 'ls /var/lib/openebs/pools/default /var/lib/openebs/trials/ /var/lib/openebs/copies';
+    expect(await shop.run(`docker ps -a; docker network ls; docker volume ls; ${places}`)).not.toMatch(
+      /rehearsal-|copy-/,
     );
   });
 });

@@ -19,13 +19,13 @@ interface ConsentOptions {
  */
 export async function confirmContainers(
   context: Pick<CommandContext, 'input' | 'printError'>,
-  { containers, copies, time }: RehearsalPreview,
+  { containers, restored, time }: RehearsalPreview,
   { project, yes }: ConsentOptions,
 ): Promise<void> {
   printLines(context, [
     `These containers of project ${project} come from its backup of ${plain(time)}, and this host does not have them:`,
     ...containers.flatMap((container) => linesOf(container, { hidesValues: yes })),
-    ...Object.entries(copies).map(([copy, sources]) => `${copy} is the backup of ${escaped(sources)}`),
+    ...restored.map(({ name, source }) => `RESTORED/${name} is the backup of ${escaped(source)}`),
   ]);
   await requireConsent(
     context,
@@ -40,7 +40,7 @@ export async function confirmContainers(
 
 /** @param hidesValues those of the environment: with `--yes`, the output often goes to a log */
 function linesOf(
-  { copiedPaths, imageNames, service, spec }: PreviewedContainer,
+  { imageNames, service, spec }: PreviewedContainer,
   { hidesValues }: { readonly hidesValues: boolean },
 ): string[] {
   const { Env, HostConfig, Image, ...others } = spec;
@@ -50,7 +50,6 @@ function linesOf(
     ...others,
     Env: hidesValues ? asList(Env).map((pair) => `${splitPair(asText(pair))[0]}=***`) : Env,
     ...HostConfig,
-    'files from the backup': copiedPaths,
   };
   const shown = Object.entries(fields).filter(([, value]) => !isUnset(value));
   return [`service ${escaped(service)}`, ...shown.map(([name, value]) => `  ${name}: ${escaped(value)}`)];

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { post } from '../../../admin/route.js';
 import type { Ctx } from '../../../context.js';
-import { type Copies, copyRequestShape } from '../../copies/front.js';
+import { copyRequestShape } from '../../copies/front.js';
 import type { BackupDeps } from '../deps.js';
 import { choiceShape, originOfBackup, previewClone } from './clones.js';
 
@@ -12,7 +12,7 @@ declare module '../../../admin/contract.js' {
   }
 }
 
-export function cloneRoutes(ctx: Ctx, deps: BackupDeps, copies: Pick<Copies, 'create'>) {
+export function cloneRoutes(ctx: Ctx, deps: BackupDeps) {
   return [
     post('/v1/backup-clone-previews', {
       input: choiceShape,
@@ -20,7 +20,7 @@ export function cloneRoutes(ctx: Ctx, deps: BackupDeps, copies: Pick<Copies, 'cr
     }),
     post('/v1/backup-clones', {
       input: copyRequestShape.extend({ choice: choiceShape, digest: z.string() }),
-      handle: async (request) => copies.create(ctx, request, await originOfBackup(ctx, deps, request)),
+      handle: async (request) => deps.copies.create(ctx, request, await originOfBackup(ctx, deps, request)),
     }),
   ];
 }

@@ -1,6 +1,6 @@
 /**
- * Makes a copy of a project from a backup. It has the plan and the volume of a rehearsal, but the containers
- * of that time, and it stays.
+ * Makes a copy of a project from a backup. Unlike a rehearsal, it has the containers of that time, and it
+ * stays.
  *
  * INVARIANT: it gets containers that this host does not have itself only if root has confirmed exactly these.
  */
@@ -8,25 +8,34 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
-import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
-import { plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
-import { confined, type CopyRequest, homeOf, type Origin } from '../../copies/front.js';
+import { mayAbandonLater } from '../../../operations/populating/populator.js';
+import {
+  allMountsOf,
+  awaitSuccess,
+  confined,
+  type CopyRequest,
+  homeOf,
+  type Origin,
+  poolForRestoring,
+} from '../../copies/front.js';
 import { isProjectName, MAX_DIRECTORY_BYTES, type Project } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { Repository } from '../restic/restic.js';
-import { type RestoredCopy, restoreCopies } from './copies.js';
+import { flushEntries, type RestoredEntry, restoreEntries, withRoomFor } from './copies.js';
+import { removeFormerParts } from './former-parts.js';
 import {
   digestOf,
   findOwnProject,
   findRepository,
+  originOf,
   planRehearsal,
   previewOf,
   type RehearsalPlan,
   type RehearsalPreview,
+  type Restoring,
 } from './rehearsal-plan.js';
 
 const BACKUP_CLONE = 'backup clone';
@@ -43,11 +52,12 @@ const parametersShape = z.object({
   choice: choiceShape,
   /** That of the plan from which the Compose file of the copy was made. */
   digest: z.string(),
-  /** The names of the entries of the volume that the copy mounts. */
+  /** The names of the entries that the copy mounts. */
   entries: z.array(z.string()),
   /** The ID of the copy. */
   copy: z.string(),
-  volume: z.string(),
+  /** Only an earlier version has set it (former-parts.ts). */
+  volume: z.string().optional(),
   pool: z.string().regex(poolPattern),
 });
 type Parameters = z.infer<typeof parametersShape>;
@@ -69,34 +79,31 @@ async function planOf(ctx: Ctx, deps: BackupDeps, choice: Choice, digest?: strin
   );
 }
 
-/** The operation that creates the volume of the copy. */
+/** The operation that restores the data of the copy. The removal of the copy deletes that. */
 export function backupCloneKind(deps: BackupDeps): OperationKind<Parameters> {
-  const { populator } = deps;
-  const populationOf = ({ id, parameters: { volume } }: RunningOperation<Parameters>): Population => ({
-    operation: id,
-    kind: BACKUP_CLONE,
-    volume,
-  });
   const restore = async (ctx: Ctx, operation: RunningOperation<Parameters>) => {
-    const { choice, digest, entries, pool } = operation.parameters;
-    const population = populationOf(operation);
-    await populator.abandon(ctx, population);
+    const { choice, copy, digest, entries: names, pool } = operation.parameters;
     const { plan, repository } = await planOf(ctx, deps, choice, digest);
-    const restored = plan.restored.filter(({ name }) => entries.includes(name));
-    await restoreCopies(ctx, deps, { ...plan, restored, operation, pool, population, repository });
+    const entries = plan.restored.filter(({ name }) => names.includes(name));
+    const request = { copy, entries, operation, pool, repository };
+    await withRoomFor(ctx, deps, request, (guarded) => restoreEntries(guarded, deps, request));
+  };
+  const removeFormer = async (ctx: Ctx, { id, parameters: { volume } }: RunningOperation<Parameters>) => {
+    if (volume !== undefined)
+      await removeFormerParts(ctx, deps, { operation: id, kind: BACKUP_CLONE, volume });
+  };
+  const finish = async (ctx: Ctx, operation: RunningOperation<Parameters>) => {
+    await removeFormer(ctx, operation);
+    await flushEntries(ctx, deps, operation.parameters);
   };
   return {
     name: BACKUP_CLONE,
     parameters: parametersShape,
     steps: [
-      { name: 'restoring', retry: { on: mayAbandonLater, attempts: 3 }, run: restore },
-      {
-        name: 'finishing',
-        isPointOfNoReturn: true,
-        run: (ctx, one) => populator.complete(ctx, populationOf(one)),
-      },
+      { name: 'restoring', retry: { attempts: 3 }, run: restore },
+      { name: 'finishing', run: finish },
     ],
-    undo: (ctx, one) => populator.abandon(ctx, populationOf(one)),
+    undo: removeFormer,
     undoRetry: { on: mayAbandonLater },
   };
 }
@@ -110,8 +117,11 @@ export interface ClonePreview {
 export async function previewClone(ctx: Ctx, deps: BackupDeps, choice: Choice): Promise<ClonePreview> {
   const { plan } = await planOf(ctx, deps, choice);
   const own = await findOwnProject(ctx, deps, choice.project, { withSecrets: true });
-  const isKnown = plan.containers.every((one) => own?.definition.containers.some((it) => isSame(one, it)));
-  return { preview: await previewOf(ctx, deps, plan), isKnown };
+  const known = own?.definition.containers ?? [];
+  const isKnown = plan.containers.every((one) =>
+    known.some((it) => isDeepStrictEqual(essenceOf(one, plan.containers), essenceOf(it, known))),
+  );
+  return { preview: await previewOf(ctx, deps, plan, cloneOriginOf(plan, own)), isKnown };
 }
 
 export interface BackupCloneRequest extends CopyRequest {
@@ -126,60 +136,43 @@ export async function originOfBackup(
   deps: BackupDeps,
   request: BackupCloneRequest,
 ): Promise<Origin> {
-  const { defaults, node, operations } = deps;
+  const { node, operations } = deps;
   const { choice, digest, id: copy, name: subject } = request;
   const { plan } = await planOf(ctx, deps, choice, digest);
   const own = await findOwnProject(ctx, deps, choice.project);
-  const used = [...plan.restored.filter((one) => isRestored(one, plan, own)), ...plan.defined];
-  const entries = new Map(used.flatMap(({ name, sources }) => sources.map((source) => [source, name])));
-  const begin = (caller: Ctx, volume: string) => {
-    const parameters = {
-      choice,
-      digest,
-      entries: used.map(({ name }) => name),
-      copy,
-      volume,
-      pool: defaults.pool,
-    };
-    return operations.begin(caller, backupCloneKind(deps), { subject, volumes: [], node, parameters });
+  const pool = await poolForRestoring(deps);
+  const restore = async (caller: Ctx, mounted: readonly string[]) => {
+    const parameters = { choice, digest, entries: [...mounted], copy, pool };
+    const { id } = await operations.begin(caller, backupCloneKind(deps), {
+      subject,
+      volumes: [],
+      node,
+      parameters,
+    });
+    await awaitSuccess(caller, deps, id);
   };
-  return {
-    project: choice.project,
-    source: `backup ${plan.files.id.slice(0, 8)} of ${plain(plan.files.time)}`,
-    // Only this host's own project names paths.
-    ...(own ? homeOf(own.definition.deployment) : { directory: '', owner: undefined }),
-    places: own?.places.filter(({ kind }) => kind !== 'volume') ?? [],
-    containers: plan.containers.map((one) => ({ ...one, wasRunning: true })),
-    restoration: { entries, leftOut: plan.blockers, begin },
-    volumes: [],
-    trees: new Map(),
-    unprotected: [],
-  };
+  return cloneOriginOf(plan, own, { pool, restore });
 }
 
-/** True if the copies of both would run the same. */
-function isSame(one: SavedContainer, other: SavedContainer): boolean {
-  const essenceOf = (container: SavedContainer) => [
-    container.service,
-    confined(container),
-    mountsOf(container.spec),
-  ];
-  return (
-    isDeepStrictEqual(essenceOf(one), essenceOf(other)) && one.copiedFiles.length === other.copiedFiles.length
-  );
+/** Only this host's own project names paths. */
+function cloneOriginOf(plan: RehearsalPlan, own: Project | null, how?: Restoring): Origin {
+  const restored = plan.restored.filter((one) => !isReadInPlace(one, own));
+  const origin = originOf({ ...plan, restored }, how);
+  if (own === null) return origin;
+  const places = own.places.filter(({ kind }) => kind !== 'volume');
+  return { ...origin, ...homeOf(own.definition.deployment), places };
+}
+
+/** The copies of two containers with the same essence run the same. */
+function essenceOf(container: SavedContainer, all: readonly SavedContainer[]): unknown {
+  const copiedPaths = container.copiedFiles.map(({ path }) => path);
+  return [container.service, confined(container), allMountsOf(container, all), copiedPaths];
 }
 
 /** As in any copy, a large directory that is still there is read-only. A media library would take hours. */
-function isRestored(
-  { backup, sources }: RestoredCopy,
-  { containers }: RehearsalPlan,
-  own: Project | null,
-): boolean {
-  const isMounted = containers.some(({ spec }) =>
-    mountsOf(spec).some(({ source }) => sources.includes(source)),
-  );
+function isReadInPlace({ backup, sources }: RestoredEntry, own: Project | null): boolean {
   const place = own?.places.find(({ source }) => sources.includes(source));
   const staysDirectory = place?.kind === 'directory' || place?.kind === 'project files';
   const isLarge = backup.sizeBytes > MAX_DIRECTORY_BYTES && place?.isSmall !== true;
-  return isMounted && !(staysDirectory && isLarge && place.database === undefined);
+  return staysDirectory && isLarge && place.database === undefined;
 }

@@ -7,13 +7,14 @@
  */
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
+import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { inDependencyOrder, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
-import { blockerOf, hasOwnProfile, networkOwnerOf } from '../../copies/front.js';
+import { hasOwnProfile, type Origin, type Restoration, treesOfFiles } from '../../copies/front.js';
 import {
   isBackedUpInPlace,
   mountPathOf,
@@ -33,17 +34,20 @@ import {
   withoutForeignProjects,
 } from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
-import { confinedSpec } from './confinement.js';
-import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
+import type { RestoredEntry } from './copies.js';
 import { knownSummary } from './summaries.js';
 
 /** All that a rehearsal writes and runs. It contains secrets. */
-export interface RehearsalPlan extends Copies {
+export interface RehearsalPlan {
+  readonly project: string;
   /** The backup of the project's files. */
   readonly files: Backup;
-  /** Those that start, in their order. This host has the image with the ID that each names. */
+  readonly restored: readonly RestoredEntry[];
+  /** Those of the definition. They include the small paths that containers mount read-only. */
+  readonly smallFiles: readonly SavedFile[];
+  /** Those that the copy gets, in their order. This host has the image with the ID that each names. */
   readonly containers: readonly SavedContainer[];
-  /** Each other service, and why it does not start. */
+  /** Each other service, and why the backup cannot give it to a copy. */
   readonly blockers: readonly (readonly [service: string, why: string])[];
 }
 
@@ -107,13 +111,33 @@ export async function planRehearsal(
     links,
     mountPaths,
   });
-  const restored = restoredCopiesOf(request, places, chosen);
-  const otherPaths = containers
-    .flatMap(({ spec }) => mountsOf(spec))
-    .filter(({ source, type }) => type === 'bind' && !restored.some((one) => one.sources.includes(source)))
-    .map(({ source }) => source);
-  const { files } = own ? own.definition.deployment : description.configuration;
-  return { files: backup, containers, blockers, restored, defined: definedCopiesOf(otherPaths, files) };
+  const { files: smallFiles } = own ? own.definition.deployment : description.configuration;
+  const restored = restoredEntriesOf(request, places, chosen);
+  return { project, files: backup, restored, smallFiles, containers, blockers };
+}
+
+export type Restoring = Pick<Restoration, 'pool' | 'restore'>;
+const FOR_PREVIEW: Restoring = { pool: '', restore: () => Promise.resolve() };
+
+/**
+ * Returns what the service of copies makes the copy from. It names no place of this host, so the copy mounts
+ * only what is restored.
+ */
+export function originOf(plan: RehearsalPlan, how = FOR_PREVIEW): Origin {
+  const { blockers, containers, files, project, restored, smallFiles } = plan;
+  const entries = new Map(restored.flatMap(({ name, sources }) => sources.map((source) => [source, name])));
+  return {
+    project,
+    source: `backup ${files.id.slice(0, 8)} of ${plain(files.time)}`,
+    directory: '',
+    owner: undefined,
+    places: [],
+    containers: containers.map((one) => ({ ...one, wasRunning: true })),
+    restoration: { ...how, entries, leftOut: blockers },
+    volumes: [],
+    trees: treesOfFiles(smallFiles),
+    unprotected: [],
+  };
 }
 
 /** Chooses as `backup restore --project` does. */
@@ -158,11 +182,11 @@ function ownContainersOf({ definition }: Project, { objects }: ProjectDescriptio
   }));
 }
 
-function restoredCopiesOf(
+function restoredEntriesOf(
   { project, repository }: PlanRequest,
   places: readonly SavedPlace[],
   { directories, volumes }: ChosenBackups,
-): RestoredCopy[] {
+): RestoredEntry[] {
   const needed = places.filter(
     ({ backup, isLeftOut, kind }) => !isLeftOut && (kind === 'volume' || backup !== undefined),
   );
@@ -204,20 +228,16 @@ async function chooseContainers(
   const skip = ({ service }: SavedContainer, why: string) => blockers.set(plain(service), plain(why));
   for (const container of wanted) {
     const local = await withLocalImages(ctx, deps, container);
-    const blocker = blockerOf(container.spec);
     const link = mountsOf(container.spec).find(({ source }) => links.includes(source));
     // The backup or a container could replace a part of a copy with a link, which the engine would follow.
     const part = mountsOf(container.spec).find(({ source }) =>
       mountPaths.some((one) => one !== source && isWithin(source, one)),
     );
-    if (blocker !== null) skip(container, blocker);
-    else if (link) skip(container, `it mounts ${link.source}, and a copy follows no link of a backup`);
+    if (link) skip(container, `it mounts ${link.source}, and a copy follows no link of a backup`);
     else if (part)
       skip(container, `it mounts ${part.source}, and a copy of a backup mounts only whole volumes`);
     else if (!isOwn && hasOwnProfile(container.spec))
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
-    else if (networkOwnerOf(container, containers) === undefined)
-      skip(container, 'it uses the network of a container that does not start');
     else if ('lacking' in local) skip(container, `this host lacks its image: docker pull ${local.lacking}`);
     else containers.push(local);
   }
@@ -252,10 +272,8 @@ export interface PreviewedContainer {
   readonly service: string;
   /** This host's names for the image whose ID is in `spec`. The name in the backup proves nothing. */
   readonly imageNames: readonly string[];
-  /** The request that creates it, with placeholders for the operation and the temporary volume. */
+  /** The request that creates it, with placeholders for the name and the directories of the copy. */
   readonly spec: ContainerSpec;
-  /** Where archives from the backup are unpacked into it. */
-  readonly copiedPaths: readonly string[];
 }
 
 /** What root must confirm if only the backup has the containers. Its texts are untrusted and secret. */
@@ -263,33 +281,25 @@ export interface RehearsalPreview {
   /** That of the backup, RFC 3339. */
   readonly time: string;
   readonly containers: readonly PreviewedContainer[];
-  /** By the path that `containers` mount: the sources that the copy stands for. */
-  readonly copies: Readonly<Record<string, readonly string[]>>;
+  /** What each entry of the restored data stands for. */
+  readonly restored: readonly { readonly name: string; readonly source: string }[];
   /** What `digestOf` returns for the plan. */
   readonly digest: string;
 }
 
 export async function previewOf(
   ctx: Ctx,
-  { engine }: BackupDeps,
+  { copies, engine }: BackupDeps,
   plan: RehearsalPlan,
+  origin = originOf(plan),
 ): Promise<RehearsalPreview> {
-  const copies = [...plan.restored, ...plan.defined];
-  const confinement = { operation: 'ID', containers: plan.containers, copies, top: 'COPIES' };
   const containers: PreviewedContainer[] = [];
-  for (const container of plan.containers)
-    containers.push({
-      service: container.service,
-      imageNames: (await engine.inspect(ctx, 'images', container.image.id))?.RepoTags ?? [],
-      spec: confinedSpec(confinement, container),
-      copiedPaths: container.copiedFiles.map(({ path }) => path),
-    });
-  return {
-    time: plan.files.time,
-    containers,
-    copies: Object.fromEntries(copies.map(({ name, sources }) => [`${confinement.top}/${name}`, sources])),
-    digest: digestOf(plan),
-  };
+  for (const { image, service, spec } of await copies.preview(ctx, origin)) {
+    const imageNames = (await engine.inspect(ctx, 'images', image.id))?.RepoTags ?? [];
+    containers.push({ service, imageNames, spec });
+  }
+  const restored = Array.from(origin.restoration?.entries ?? [], ([source, name]) => ({ name, source }));
+  return { time: plan.files.time, containers, restored, digest: digestOf(plan) };
 }
 
 /** Changes with each container, image and file of a plan. The ID of a backup is the checksum of its data. */

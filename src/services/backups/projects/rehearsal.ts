@@ -1,40 +1,34 @@
 /**
- * The operation that proves the backup of a project: a clone from a backup (clones.ts) that is checked and
- * removed. A schedule has no Compose, so it starts the containers itself.
+ * The operation that proves the backup of a project: a copy from that backup, which is checked and removed.
  *
  * INVARIANTS
  * - It changes nothing of the real project, and pulls no image.
  * - It reads only a repository that root on this host has allowed.
  * - It starts containers from a backup only if root has confirmed exactly these. So a schedule never does.
- * - Its containers mount nothing of the host but the copies (copies.ts).
- * - The containers, the network and the volume are deleted however the operation ends.
+ * - The copy is removed however the operation ends.
  */
 import { z } from 'zod';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { poolPattern } from '../../../config/values.js';
-import { type Ctx, withDeadline } from '../../../context.js';
-import { startContainers } from '../../../docker/lifecycle.js';
-import { hasHealthCheck } from '../../../docker/container-spec.js';
-import type { SavedContainer } from '../../../docker/saved-container.js';
-import { awaitStartup } from '../../../docker/startup.js';
+import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
+import { mayAbandonLater } from '../../../operations/populating/populator.js';
+import { type CheckedCopy, poolForRestoring } from '../../copies/front.js';
 import { isProjectName, parseProjectName } from '../../projects/front.js';
 import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf } from '../summary.js';
 import type { BackupDeps } from '../deps.js';
-import { type Confinement, confinedSpec, forStart, REHEARSAL_LABEL } from './confinement.js';
-import { bytesOf, restoreCopies } from './copies.js';
-import { createNetwork } from './rehearsal-network.js';
+import { bytesOf, restoreEntries, withRoomFor } from './copies.js';
+import { removeFormerParts } from './former-parts.js';
 import {
   digestOf,
   findOwnProject,
   findRepository,
+  originOf,
   planRehearsal,
   previewOf,
   type RehearsalPlan,
@@ -45,7 +39,7 @@ import { changeSummary, type ProjectBackupSummary } from './summaries.js';
 export interface RehearsalRequest {
   readonly project: string;
   readonly repository?: string | undefined;
-  /** The pool for the temporary volume. */
+  /** The pool for the restored data. */
   readonly pool?: string | undefined;
   /** The digest of the preview that root has agreed to. */
   readonly confirmed?: string | undefined;
@@ -77,7 +71,6 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<Parameters, Checkpoint>;
 
-const HEALTH_MS = 15 * 60_000;
 /** Their names must fit into a record. */
 const MAX_SKIPPED = 50;
 const RETRY = { on: mayAbandonLater };
@@ -124,29 +117,22 @@ export class Rehearsals {
   /**
    * Begins a rehearsal on this host, or returns the one that is running.
    * @throws `not_found` if the repository does not exist; `conflict` if root has not allowed it; what
-   * `Populator.chooseHost` throws
+   * `poolForRestoring` throws
    */
   async begin(ctx: Ctx, request: RehearsalRequest): Promise<OperationRecord> {
-    const { defaults, node, operations, populator } = this.#deps;
-    const { confirmed, pool = defaults.pool } = request;
+    const { node, operations } = this.#deps;
     const project = parseProjectName(request.project);
     const running = (await operations.runningOf(ctx, this.kind)).find(
       (one) => one.node === node && one.parameters.project === project,
     );
     if (running) return running;
     const { name: repository } = await findRepository(ctx, this.#deps, request);
-    await populator.chooseHost(ctx, `rehearse-${project}`, {
-      size: '16M',
-      fs: 'ext4',
-      provision: 'thin',
-      node,
-      pool,
-    });
+    const pool = await poolForRestoring(this.#deps, request.pool);
     return operations.begin(ctx, this.kind, {
       subject: project,
       volumes: [],
       node,
-      parameters: { project, repository, pool, confirmed },
+      parameters: { project, repository, pool, confirmed: request.confirmed },
     });
   }
 
@@ -167,128 +153,44 @@ export class Rehearsals {
   }
 
   async #rehearse(ctx: Ctx, operation: Running): Promise<void> {
+    const deps = this.#deps;
+    const { id, parameters } = operation;
     await this.#cleanUp(ctx, operation);
     const begun = performance.now();
-    const repository = await findRepository(ctx, this.#deps, operation.parameters);
-    const plan = await this.#plan(ctx, operation.parameters, repository);
-    const request = {
-      ...plan,
-      operation,
-      repository,
-      population: populationOf(operation),
-      pool: operation.parameters.pool,
+    const repository = await findRepository(ctx, deps, parameters);
+    const plan = await this.#plan(ctx, parameters, repository);
+    const pool = await poolForRestoring(deps, parameters.pool);
+    const request = { copy: id, entries: plan.restored, operation, pool, repository };
+    let restored = begun;
+    const restore = async (caller: Ctx) => {
+      await restoreEntries(caller, deps, request);
+      restored = performance.now();
+      operation.reportProgress(0, 0, 'waiting for the health checks');
     };
-    await restoreCopies(ctx, this.#deps, request, async (guarded, top) => {
-      const restored = performance.now();
+    const copy = { id, name: `${plan.project.slice(0, 80)}-rehearsal-${id}` };
+    await withRoomFor(ctx, deps, request, async (guarded) => {
       try {
-        const services = await this.#start(guarded, operation, plan, top);
+        const checked = await deps.copies.createAndCheck(guarded, copy, originOf(plan, { pool, restore }));
         const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
-        const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytesOf(plan))}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
+        const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytesOf(plan.restored))}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
         await operation.saveCheckpoint(guarded, {
           seconds,
+          skipped: checked.leftOut.map(({ service }) => service).slice(0, MAX_SKIPPED),
           proven: provenBy(plan),
-          results: [what, ...services].slice(0, MAX_RESULTS),
+          results: [what, ...resultsOf(checked)].slice(0, MAX_RESULTS),
         });
       } finally {
-        // The volume cannot be unmounted before.
-        await this.#removeContainers({ ...ctx, signal: new AbortController().signal }, operation);
+        // A container that fills the pool must not wait for the notifications. `#cleanUp` retries.
+        await deps.copies
+          .release({ ...ctx, signal: new AbortController().signal }, id)
+          .catch(() => undefined);
       }
     });
   }
 
-  /** Returns what users should know about the services. */
-  async #start(ctx: Ctx, operation: Running, plan: RehearsalPlan, top: string): Promise<string[]> {
-    const { engine } = this.#deps;
-    const { containers, defined, blockers, restored } = plan;
-    const skipped = blockers.map(([service, why]) => `not started: ${service}, because ${why}`);
-    await operation.saveCheckpoint(ctx, {
-      skipped: blockers.map(([service]) => service).slice(0, MAX_SKIPPED),
-    });
-    if (containers.length === 0)
-      throw new AppError(
-        'conflict',
-        `the data was restored, but no service can start: ${skipped.join('; ')}`,
-      );
-    const confinement: Confinement = {
-      operation: operation.id,
-      containers,
-      copies: [...restored, ...defined],
-      top,
-    };
-    await createNetwork(ctx, this.#deps, operation.id);
-    for (const container of containers) {
-      const { name } = forStart(confinement, container);
-      await engine.create(ctx, 'containers', name, confinedSpec(confinement, container));
-      for (const { base64, path: file } of container.copiedFiles)
-        await engine.writeFile(ctx, name, file, Buffer.from(base64, 'base64'));
-    }
-    await failPoint('after rehearsal has created its containers');
-    operation.reportProgress(0, 0, 'waiting for the health checks');
-    const started = containers.map((container) => forStart(confinement, container));
-    const limited = withDeadline(ctx, HEALTH_MS);
-    try {
-      await startContainers(limited, engine, started);
-      const unchecked = await this.#awaitHealth(limited, started);
-      const checked = [...new Set(started.map(({ service }) => service))].filter(
-        (service) => !unchecked.includes(service),
-      );
-      return [
-        ...(checked.length > 0 ? [`healthy: ${plain(few(checked, 20))}`] : []),
-        ...(unchecked.length > 0 ? [`started, without a health check: ${plain(few(unchecked, 20))}`] : []),
-        ...skipped,
-      ];
-    } catch (cause) {
-      ctx.signal.throwIfAborted();
-      const why = limited.signal.aborted
-        ? 'the health checks have not passed within 15 minutes'
-        : AppError.from(cause).message;
-      throw new AppError(
-        'conflict',
-        [
-          `the data was restored, but ${plain(why)}. A rehearsal has no network, and neither NET_ADMIN nor NET_RAW`,
-          ...skipped,
-        ].join('; '),
-        { cause },
-      );
-    }
-  }
-
-  /**
-   * Returns the services without a health check.
-   * @throws `conflict` if a container is unhealthy, or keeps failing
-   */
-  async #awaitHealth(ctx: Ctx, containers: readonly SavedContainer[]): Promise<string[]> {
-    const { engine, settleMs } = this.#deps;
-    const names = containers.map(({ name }) => name);
-    const { ended, failed, unchecked } = await awaitStartup(ctx, engine, names, settleMs);
-    for (const { name, service, spec } of containers) {
-      const hasEndedEarly = ended.includes(name) && hasHealthCheck(spec);
-      const fault = hasEndedEarly
-        ? 'has exited before its health check passed'
-        : failed.find((one) => one.name === name)?.fault;
-      if (fault !== undefined) throw new AppError('conflict', `service ${service} ${fault}`);
-    }
-    const withoutCheck = containers.filter(({ name }) => [...ended, ...unchecked].includes(name));
-    return [...new Set(withoutCheck.map(({ service }) => service))];
-  }
-
-  async #removeContainers(ctx: Ctx, { id }: Running): Promise<void> {
-    const { engine } = this.#deps;
-    const filter = { label: [`${REHEARSAL_LABEL}=${id}`] };
-    const containers = await engine.list(ctx, 'containers', filter);
-    await Promise.all(containers.map(({ Id }) => engine.stopContainer(ctx, Id)));
-    for (const { Id, Mounts } of containers) {
-      await engine.remove(ctx, 'containers', Id);
-      // The engine has made these for paths that the image declares as volumes.
-      for (const { Name } of Mounts.filter(({ Type }) => Type === 'volume'))
-        await engine.remove(ctx, 'volumes', Name);
-    }
-    for (const { Id } of await engine.list(ctx, 'networks', filter)) await engine.remove(ctx, 'networks', Id);
-  }
-
-  async #cleanUp(ctx: Ctx, operation: Running): Promise<void> {
-    await this.#removeContainers(ctx, operation);
-    await this.#deps.populator.abandon(ctx, populationOf(operation));
+  async #cleanUp(ctx: Ctx, { id }: Running): Promise<void> {
+    await this.#deps.copies.release(ctx, id);
+    await removeFormerParts(ctx, this.#deps, { operation: id, kind: REHEARSAL, volume: `rehearse-${id}` });
   }
 
   async #finish(ctx: Ctx, operation: Running): Promise<void> {
@@ -343,8 +245,23 @@ function provenBy({ files, restored }: RehearsalPlan): string[] {
   return Array.from(byRun.values(), (id) => id.slice(0, 8));
 }
 
-function populationOf({ id }: Running): Population {
-  return { operation: id, kind: REHEARSAL, volume: `rehearse-${id}` };
+/**
+ * Returns what users should know about the services.
+ * @throws `conflict` if they have not come up
+ */
+function resultsOf({ failure, healthy, leftOut, unchecked }: CheckedCopy): string[] {
+  const skipped = leftOut.map(({ service, why }) => `not started: ${service}, because ${why}`);
+  if (failure === undefined && healthy.length + unchecked.length === 0)
+    throw new AppError('conflict', `no service can run in a copy: ${skipped.join('; ')}`);
+  if (failure !== undefined) {
+    const text = `the data was restored, but ${plain(failure)}. A rehearsal has no network, and neither NET_ADMIN nor NET_RAW`;
+    throw new AppError('conflict', [text, ...skipped].join('; '));
+  }
+  return [
+    ...(healthy.length > 0 ? [`healthy: ${plain(few(healthy, 20))}`] : []),
+    ...(unchecked.length > 0 ? [`started, without a health check: ${plain(few(unchecked, 20))}`] : []),
+    ...skipped,
+  ];
 }
 
 function secondsSince(begun: number): number {

@@ -10,7 +10,7 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec, Image } from '../../../docker/shapes.js';
 import { asList, asObject, type JsonObject, mapTexts } from '../../../lib/json.js';
 import { plain } from '../../../lib/text.js';
-import { aliasesOf, confined, networkOwnerOf, NO_OUTER_DNS, UNLISTED } from '../isolation/confinement.js';
+import { confined, networkingOf, NO_OUTER_DNS, UNLISTED } from '../isolation/confinement.js';
 import { BRIDGE_OPTION, isolatingOptions } from '../isolation/network.js';
 import type { CopyMount } from '../isolation/stand-ins.js';
 import type { Origin } from '../origin.js';
@@ -113,12 +113,13 @@ function withoutDefaultsOf({ Config }: Image, spec: ContainerSpec): ContainerSpe
 }
 
 function networkOf({ allowsNetwork, origin }: FileFacts, container: SavedContainer): JsonObject {
-  const owner = networkOwnerOf(container, origin.containers);
-  if (owner) return { network_mode: `service:${owner.service}` };
-  if (container.spec.HostConfig?.NetworkMode === 'none') return { network_mode: 'none' };
-  const replicas = origin.containers.filter(({ service }) => service === container.service);
-  const aliases = [...new Set(replicas.flatMap(aliasesOf))].filter((one) => one !== container.service);
-  return { networks: { default: { aliases } }, ...(!allowsNetwork && { dns: NO_OUTER_DNS }) };
+  const networking = networkingOf(container, origin.containers);
+  if (networking === 'none') return { network_mode: 'none' };
+  if ('owner' in networking) return { network_mode: `service:${networking.owner.service}` };
+  return {
+    networks: { default: { aliases: networking.aliases } },
+    ...(!allowsNetwork && { dns: NO_OUTER_DNS }),
+  };
 }
 
 /** Follows dependencies through services that do not start, such as a migration that has ended. */
@@ -137,7 +138,7 @@ function dependenciesOf(
 }
 
 function isBind(kind: CopyMount['kind']): boolean {
-  return kind === 'files' || kind === 'original path';
+  return kind === 'files' || kind === 'restored' || kind === 'original path';
 }
 
 function mountOf({ directory }: CopyRecord, mount: CopyMount): JsonObject {
@@ -148,6 +149,7 @@ function mountOf({ directory }: CopyRecord, mount: CopyMount): JsonObject {
     target,
     ...(isReadOnly && { read_only: true }),
     ...(kind === 'files' && { bind: { selinux: 'z', create_host_path: true } }),
+    ...(kind === 'restored' && { bind: { selinux: 'z', create_host_path: false } }),
     ...(kind === 'original path' && { bind: { create_host_path: false } }),
     ...((wasBind === true || kind === 'original volume') && { volume: { nocopy: true, subpath } }),
   };

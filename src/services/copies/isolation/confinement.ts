@@ -4,7 +4,7 @@
  * INVARIANT: a copy gets only the fields that this file and restrictions.ts name. Docker gains new ways out
  * of a container with each version.
  */
-import { serviceOf, usedContainersOf } from '../../../docker/container-spec.js';
+import { usedContainersOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { asList, asObject, asText, type JsonObject, only } from '../../../lib/json.js';
@@ -63,12 +63,24 @@ export function networkOwnerOf(
   return key === undefined ? null : all.find(({ id, name }) => [id, name].includes(key));
 }
 
-/** Returns the names by which the others reach a container. They count only in the network of the copy. */
-export function aliasesOf({ name, spec }: SavedContainer): string[] {
+/** `aliases`: the names by which the others reach it in the network of the copy, besides its service. */
+export type Networking =
+  'none' | { readonly owner: SavedContainer } | { readonly aliases: readonly string[] };
+
+/** Returns how the copy of a service is connected. */
+export function networkingOf(container: SavedContainer, all: readonly SavedContainer[]): Networking {
+  const owner = networkOwnerOf(container, all);
+  if (owner) return { owner };
+  if (container.spec.HostConfig?.NetworkMode === 'none') return 'none';
+  const replicas = all.filter(({ service }) => service === container.service);
+  return { aliases: [...new Set(replicas.flatMap(aliasesOf))].filter((one) => one !== container.service) };
+}
+
+function aliasesOf({ name, spec }: SavedContainer): string[] {
   const aliases = Object.values(spec.NetworkingConfig?.EndpointsConfig ?? {}).flatMap(
     ({ Aliases }) => Aliases ?? [],
   );
-  return [...new Set([serviceOf(spec), name, ...aliases])].filter((alias) => alias !== '');
+  return [name, ...aliases].filter((alias) => alias !== '');
 }
 
 function imageMountsOf({ mountedImages = [], spec }: SavedContainer): JsonObject[] {

@@ -2,9 +2,10 @@
  * Decides what a copy gets in place of each mount of its original.
  *
  * INVARIANTS
- * - A copy writes only to its own volumes, and below its own directory.
+ * - A copy writes only to its own volumes, and below its own directories.
  * - What it reads of the original has no known database, because even a reader takes locks there.
  * - The engine gets no path below a copied directory that leads through a symbolic link.
+ * - A backup chooses no path of the host: each of its mounts gets a place of its own, by number.
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
@@ -16,8 +17,9 @@ import { shortNameOf, shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
 import { hasNoData, MAX_DIRECTORY_BYTES, type Place, type SavedVolume } from '../../projects/front.js';
 import type { CopyDeps } from '../deps.js';
+import { directoryItem } from '../directory.js';
 import type { Origin } from '../origin.js';
-import { type CopyRecord, restoredPathOf } from '../record.js';
+import type { CopyRecord } from '../record.js';
 import { findSocket } from './sockets.js';
 
 /** A mount of a container of the copy. */
@@ -26,9 +28,10 @@ export interface CopyMount extends Omit<SpecMount, 'type'> {
    * - `clone`: an openebs volume of the copy.
    * - `empty`: a new local volume. Its source is its key in the Compose file.
    * - `files`: a path below the directory of the copy.
+   * - `restored`: a path of the host with its data from a backup.
    * - `original path`, `original volume`: always read-only.
    */
-  readonly kind: 'clone' | 'empty' | 'files' | 'original path' | 'original volume';
+  readonly kind: 'clone' | 'empty' | 'files' | 'restored' | 'original path' | 'original volume';
   /** The part of a clone that it mounts. */
   readonly subpath?: string | undefined;
   /** A container sees the files of its image in an empty volume, but not in an empty directory. */
@@ -43,10 +46,13 @@ export interface Blocked {
 /** Has the files of a copy that have no place in the directory of its original. */
 const OTHER_FILES = 'mounts';
 /** Compose would read a file with such a name, or the copy needs that name itself. */
-const RESERVED = /^((docker-)?compose\.|\.env$|\.openebs|mounts$|restored$)/;
+const RESERVED = /^((docker-)?compose\.|\.env$|\.openebs|mounts$)/;
 /** These describe the host, and have no sockets. */
 const SYSTEM_FILES =
   /^\/(etc\/(localtime|timezone|TZ|passwd|group|hostname|machine-id|os-release|ssl\/certs)|usr\/share\/(zoneinfo|fonts|ca-certificates))(\/|$)/;
+/** A copy must not have these, and most programs run without them. Docker brings the first ones itself. */
+const DISPENSABLE =
+  /^\/(etc\/(hosts|resolv\.conf|nsswitch\.conf)|dev\/(u?random|zero|log)|(var\/)?run\/(dbus|udev)|(usr\/)?lib\/modules)$/;
 const SCRATCH = ['/tmp', '/var/tmp', '/dev/shm'];
 /** A volume there has sockets, which lead to the original's servers even if the mount is read-only. */
 const FOR_SOCKETS = /^\/((var\/)?run(?!\/secrets)|tmp|sock(et)?s?)(\/|$)/;
@@ -55,6 +61,8 @@ const FIRST_WITH_SUBPATHS = 26;
 /** Where the copy will be. */
 export interface Site extends Pick<CopyRecord, 'directory' | 'id' | 'name'> {
   readonly engineVersion: string;
+  /** For a backup: the directory of its data. */
+  readonly restoredPath?: string | undefined;
   /** Of the disks and the volumes of this host. */
   readonly mountpoints: readonly string[];
 }
@@ -84,21 +92,29 @@ export class StandIns {
   /** Ask for a directory before the paths in it, so that these become parts of its copy. */
   async of(ctx: Ctx, mount: SpecMount): Promise<readonly CopyMount[] | Blocked> {
     const { source, type } = mount;
-    const { places, restoration } = this.#origin;
+    const { places, restoration, trees } = this.#origin;
+    const { restoredPath } = this.#site;
     if (type !== 'bind' && type !== 'volume') return [];
     const entry = restoration?.entries.get(source);
-    if (entry !== undefined)
-      return [{ ...mount, kind: 'files', source: path.join(restoredPathOf(this.#site), entry) }];
+    if (entry !== undefined && restoredPath !== undefined)
+      return [{ ...mount, kind: 'restored', source: path.join(restoredPath, entry) }];
     // A backup can name any path or volume of this host.
-    const isKnown = hasNoData(source) || places.some((one) => one.source === source || one.volume === source);
-    if (restoration && !isKnown) return [this.#empty(mount, shownNameOf(source))];
+    const isKnown =
+      (type === 'bind' && (hasNoData(source) || trees.has(source))) ||
+      places.some((one) => one.source === source || one.volume === source);
+    if (restoration && !isKnown)
+      return [type === 'bind' ? this.#emptyDirectory(mount) : this.#empty(mount, shownNameOf(source))];
     return type === 'bind' ? this.#ofPath(ctx, mount) : this.#ofVolume(ctx, mount);
   }
 
   /** Returns the mount for a secret or a config that Compose has copied into a container. */
   ofCopiedFile(service: string, target: string, items: readonly TarItem[]): CopyMount {
     const key = `${service}:${target}`;
-    const { realPath } = this.trees.get(key) ?? this.#addTree(key, this.#otherPathFor(target), items);
+    // The archive can be from a backup, with a link that the engine would follow, or a setuid program.
+    const plainItems = items
+      .filter(({ entry }) => ['file', 'directory'].includes(entry.type))
+      .map(({ content, entry }) => ({ content, entry: { ...entry, mode: entry.mode & 0o777 } }));
+    const { realPath } = this.trees.get(key) ?? this.#addTree(key, this.#otherPathFor(target), plainItems);
     return { kind: 'files', source: realPath, target, isReadOnly: true };
   }
 
@@ -120,7 +136,11 @@ export class StandIns {
     const { places, volumes } = this.#origin;
     const converted = volumes.find((one) => one.id !== null && one.path && isWithin(source, one.path));
     if (converted) return this.#ofConverted(mount, converted);
-    if (SYSTEM_FILES.test(source)) return [{ ...mount, kind: 'original path', isReadOnly: true }];
+    if (SYSTEM_FILES.test(source)) {
+      const isMissing = await this.#deps.userDisk.isMissing(source);
+      return isMissing ? [] : [{ ...mount, kind: 'original path', isReadOnly: true }];
+    }
+    if (DISPENSABLE.test(source)) return [];
     if (SCRATCH.includes(source)) return [this.#empty(mount)];
     if (hasNoData(source)) return { blocker: `it mounts ${source} of its host` };
     const place = places.find((one) => one.source === source);
@@ -180,12 +200,25 @@ export class StandIns {
     return { ...mount, kind, isReadOnly: true };
   }
 
-  /** @param lost the name of the data that the copy lacks therefore */
+  /**
+   * It is writable, because the engine must create the mountpoint for a mount below it.
+   * @param lost the name of the data that the copy lacks therefore
+   */
   #empty(mount: SpecMount, lost?: string): CopyMount {
     const key = this.#emptyKeys.get(mount.source) ?? `empty-${String(this.#emptyKeys.size + 1)}`;
     this.#emptyKeys.set(mount.source, key);
     if (lost !== undefined) this.emptied.add(lost);
-    return { ...mount, kind: 'empty', source: key };
+    return { ...mount, kind: 'empty', source: key, isReadOnly: false };
+  }
+
+  /** Its owner is unknown, so each user can write to it. */
+  #emptyDirectory(mount: SpecMount): CopyMount {
+    const { source } = mount;
+    const { realPath } =
+      this.trees.get(source) ??
+      this.#addTree(source, this.#otherPathFor(source), [directoryItem('', 0o1777)]);
+    this.emptied.add(source);
+    return { ...mount, kind: 'files', source: realPath, isReadOnly: false };
   }
 
   #cloneOf({ name }: SavedVolume): string {
@@ -203,7 +236,8 @@ export class StandIns {
 
   /** Returns the path of the copy of a small file or directory; null if it is large. */
   async #copyFiles(ctx: Ctx, source: string): Promise<string | Blocked | null> {
-    const outer = [...this.trees].find(([other]) => isWithin(source, other));
+    const isOfBackup = this.#origin.restoration !== undefined;
+    const outer = isOfBackup ? undefined : [...this.trees].find(([other]) => isWithin(source, other));
     const known =
       this.trees.get(source)?.realPath ?? (outer && partOf(outer[1], path.relative(outer[0], source)));
     if (known) return known;
@@ -213,7 +247,8 @@ export class StandIns {
       return { blocker: `it uses ${source}, which is a socket or a device` };
     const relative = path.relative(this.#origin.directory || '/nowhere', source);
     const [first = ''] = relative.split('/');
-    const hasOwnPlace = outer === undefined && !['', '..'].includes(first) && !RESERVED.test(first);
+    const hasOwnPlace =
+      !isOfBackup && outer === undefined && !['', '..'].includes(first) && !RESERVED.test(first);
     const target = hasOwnPlace ? path.join(this.#site.directory, relative) : this.#otherPathFor(source);
     return this.#addTree(source, target, items).realPath;
   }
@@ -222,9 +257,7 @@ export class StandIns {
     try {
       const { items } = await this.#deps.userDisk.readTree(ctx, source, MAX_DIRECTORY_BYTES);
       // Docker would create it.
-      const directory = { name: '', type: 'directory', mode: 0o755, uid: 0, gid: 0, linkname: null };
-      const empty = { entry: { ...directory, mtime: new Date() }, content: Buffer.alloc(0) };
-      return items?.length === 0 ? [empty] : items;
+      return items?.length === 0 ? [directoryItem('', 0o755)] : items;
     } catch (reason) {
       // Such as a mountpoint.
       if (hasCode(reason, 'conflict')) return null;
@@ -233,11 +266,8 @@ export class StandIns {
   }
 
   #otherPathFor(source: string): string {
-    return path.join(
-      this.#site.directory,
-      OTHER_FILES,
-      `${String(this.trees.size + 1)}-${path.basename(source)}`,
-    );
+    const name = path.basename(source).replaceAll(/[^\w.-]/g, '_');
+    return path.join(this.#site.directory, OTHER_FILES, `${String(this.trees.size + 1)}-${name}`);
   }
 
   #addTree(key: string, realPath: string, items: readonly TarItem[]): Tree {

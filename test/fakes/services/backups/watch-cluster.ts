@@ -1,11 +1,17 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
+import { join } from 'node:path';
 import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
-import type { Job, JobFile } from '../../../../src/dataplane/jobs/jobs.js';
+import type { JobFile } from '../../../../src/dataplane/jobs/jobs.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
+import { Copies } from '../../../../src/services/copies/copies.js';
+import type { CopyDeps } from '../../../../src/services/copies/deps.js';
+import { CopyStore } from '../../../../src/services/copies/record.js';
+import { FakeDisk } from '../../user-disk.js';
+import { allowCopies } from '../copies/copy-plugins.js';
 import type { BackupDeps } from '../../../../src/services/backups/deps.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import type { Deployment } from '../../../../src/services/projects/model/deployment.js';
@@ -88,9 +94,11 @@ export class WatchCluster extends UndoCluster {
   readonly notifications = new Notifications(this.memory);
   /** As with CLUSTER_API=on, unless a test replaces it. */
   allowed = new AllowedRepositories('/missing', true);
-  /** The jobs of rehearsals. */
-  readonly jobs: Job[] = [];
-  setSysctl: BackupDeps['setSysctl'] = () => Promise.resolve();
+  /** What Compose has copied into each container that is defined from now on. */
+  copiedFiles: SavedContainer['copiedFiles'] = [];
+  /** That of host one. */
+  readonly disk = new FakeDisk();
+  setSysctl: CopyDeps['setSysctl'] = () => Promise.resolve();
   #project: Project | null = null;
   readonly #watches = new Map<string, BackupWatch>();
   #rehearsals: Rehearsals | undefined;
@@ -158,7 +166,7 @@ export class WatchCluster extends UndoCluster {
     return this.on('one', () => this.#rehearsals!.begin(ctx, { project: 'shop' }));
   }
 
-  /** Begins the restore of the last backup of `shop` into the volume `restored`, as for a copy. */
+  /** Begins the restore of the last backup of `shop` as for a copy. */
   beginClone(): Promise<OperationRecord> {
     return this.on('one', async () => {
       const deps = this.#deps!;
@@ -170,7 +178,6 @@ export class WatchCluster extends UndoCluster {
         digest: digestOf(plan),
         entries,
         copy: 'copy',
-        volume: 'restored',
         pool: 'default',
       };
       return deps.operations.begin(ctx, backupCloneKind(deps), {
@@ -248,32 +255,43 @@ export class WatchCluster extends UndoCluster {
     const repositories = fakeRepositories(this.repositories);
     const { notifications, restic } = this;
     const reports = new Reports({ ...parts, notifications });
+    const engine = this.engines[parts.node as Node];
+    const disk = parts.node === 'one' ? this.disk : new FakeDisk();
+    const jobs = allowCopies(disk, engine, stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }));
+    const kindOf = disk.kindOf.bind(disk);
+    disk.kindOf = (caller, file) =>
+      restic.stored.some(({ backup }) => file.endsWith(`/snapshots/${backup.id}`))
+        ? Promise.resolve('file')
+        : kindOf(caller, file);
+    const copies = new Copies(
+      life,
+      stub<CopyDeps>({
+        ...parts,
+        jobs,
+        engine: asEngine(engine),
+        userDisk: stub(disk),
+        projects: stub({ known: () => [], findState: () => Promise.resolve(null) }),
+        store: new CopyStore(join(this.hosts[parts.node as Node].directory, 'copies')),
+        setSysctl: (name, value) => this.setSysctl(name, value),
+        settleMs: 0,
+      }),
+    );
     const deps = stub<BackupDeps>({
       ...parts,
+      copies,
+      jobs,
       populator,
       repositories,
       restic,
       reports,
-      engine: asEngine(this.engines[parts.node as Node]),
-      setSysctl: (name, value) => this.setSysctl(name, value),
-      jobs: stub({
-        run: (_ctx, job) => {
-          this.jobs.push(job);
-          return Promise.resolve({ code: 0, errors: [] });
-        },
-      }),
+      engine: asEngine(engine),
       allowed: stub({
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
         isAllowed: (url) => this.allowed.isAllowed(url),
       }),
-      userDisk: stub({
-        kindOf: (_ctx, file) =>
-          Promise.resolve(
-            restic.stored.some(({ backup }) => file.endsWith(`/snapshots/${backup.id}`)) ? 'file' : 'missing',
-          ),
-      }),
+      userDisk: stub(disk),
       projects: projectsOf(
-        { ...parts, engine: asEngine(this.engines[parts.node as Node]) },
+        { ...parts, engine: asEngine(engine) },
         {
           store: stub({ findState: () => Promise.resolve(null) }),
           tracker: stub({ inspect: () => Promise.resolve(this.#project), protectedProjects: () => [] }),
@@ -284,7 +302,6 @@ export class WatchCluster extends UndoCluster {
         ownState: this.memory,
         cache: parts.records.cache,
       }),
-      settleMs: 0,
     });
     const rehearsals = new Rehearsals(deps);
     const verifications = new Verifications(deps);
@@ -307,7 +324,16 @@ export class WatchCluster extends UndoCluster {
       const mountedImages = mountsOf(spec)
         .filter(({ type }) => type === 'image')
         .map(({ source }) => ({ reference: source, id: `sha256:${source}` }));
-      return { id: name, name, service: name, image, mountedImages, wasRunning: true, spec, copiedFiles: [] };
+      return {
+        id: name,
+        name,
+        service: name,
+        image,
+        mountedImages,
+        wasRunning: true,
+        spec,
+        copiedFiles: this.copiedFiles,
+      };
     });
   }
 

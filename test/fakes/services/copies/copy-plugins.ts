@@ -9,7 +9,7 @@ import { stub } from '../../../support/stub.js';
 import { PluginCluster } from '../../plugin-cluster.js';
 import type { FakeDisk } from '../../user-disk.js';
 import type { PluginParts } from '../snapshots/snapshot-cluster.js';
-import type { ComposeEngine } from '../../compose-engine.js';
+import type { MemoryEngine } from '../../memory-engine.js';
 
 export class CopyPlugins extends PluginCluster {
   static override start(): Promise<CopyPlugins> {
@@ -25,11 +25,16 @@ export class CopyPlugins extends PluginCluster {
   }
 }
 
-/** Lets the fake disk have directories, and the job of a removal delete them. */
-export function withCopyFakes(core: Core, disk: FakeDisk, engine: ComposeEngine): Core {
+/** Replaces Compose too. */
+function withCopyFakes(core: Core, disk: FakeDisk, engine: MemoryEngine): Core {
   const ran = () => Promise.resolve({ isOk: true, output: '', lastLines: [] });
   vi.spyOn(docker, 'compose').mockImplementation(ran);
   vi.spyOn(docker, 'requireCompose').mockResolvedValue();
+  return { ...core, jobs: allowCopies(disk, engine, core.jobs) };
+}
+
+/** Lets the fake disk have directories. Returns jobs of which that of a removal deletes them. */
+export function allowCopies(disk: FakeDisk, engine: MemoryEngine, jobs: Core['jobs']): Core['jobs'] {
   Object.assign(engine, { ownImageId: () => Promise.resolve('sha256:own') });
   const below = (top: string) => [...disk.files.keys()].filter((file) => file.startsWith(`${top}/`));
   // The measurement of the directory of a project needs a real disk.
@@ -46,7 +51,7 @@ export function withCopyFakes(core: Core, disk: FakeDisk, engine: ComposeEngine)
   const run: Core['jobs']['run'] = (ctx, job) => {
     if (job.name.startsWith('remove-copy-'))
       for (const file of below(job.mounts![0]!.source)) disk.files.delete(file);
-    return core.jobs.run(ctx, job);
+    return jobs.run(ctx, job);
   };
-  return { ...core, jobs: stub({ run }) };
+  return stub({ run });
 }

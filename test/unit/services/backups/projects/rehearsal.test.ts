@@ -1,34 +1,50 @@
 /** Rehearsals on a host in memory. campaign/protection shows that the confinement holds on a real engine. */
 import { dirname } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { parseCommandLine } from '../../../../../src/cli/command-line/parser.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
 import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
 import { mountsOf } from '../../../../../src/docker/container-spec.js';
 import type { ContainerSpec } from '../../../../../src/docker/shapes.js';
-import { asText } from '../../../../../src/lib/json.js';
+import { type TarItem, writeEntries } from '../../../../../src/docker/tar.js';
 import { backupNameOf } from '../../../../../src/services/backups/making/projects.js';
 import { AllowedRepositories } from '../../../../../src/services/backups/restic/allowed-repositories.js';
 import { placeOf, WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 import { commandTable } from '../../../../support/commands.js';
 import { stub } from '../../../../support/stub.js';
 
-/** Returns the cluster, and the list that gets the spec of each container that host one starts. */
+/** Returns the cluster, and lists for each container that host one starts, and for its files. */
 async function start() {
   const cluster = await WatchCluster.withVolume();
   const engine = cluster.engines.one;
   const started: ContainerSpec[] = [];
+  const files = new Set<string>();
   engine.onChange = (change) => {
-    if (change.startsWith('start ')) started.push(engine.containers.get(change.slice('start '.length))!.spec);
+    if (!change.startsWith('start ')) return;
+    const { spec } = engine.containers.get(change.slice('start '.length))!;
+    started.push(spec);
+    // A real engine creates these itself.
+    for (const { Source, Type, VolumeOptions } of spec.HostConfig?.Mounts ?? [])
+      if (Type === 'volume') engine.volumes.set(Source!, { Driver: 'local', ...VolumeOptions });
+    for (const [file, text] of cluster.disk.files)
+      if (file.includes('/mounts/')) files.add(`${file.replace(/^.*\/mounts\//, '')}: ${text}`);
   };
-  return { cluster, started };
+  return { cluster, started, files };
 }
+
+/** Leaves out the directories of the copy. */
+const sourcesOf = (spec: ContainerSpec) =>
+  mountsOf(spec).map(({ source }) =>
+    source.replace(/^.*\/(trials\/shop-rehearsal|pools\/default\/copy)-\w{8}\//, ''),
+  );
 
 async function rehearse(cluster: WatchCluster) {
   const ended = await cluster.ended(await cluster.beginRehearsal());
-  const { containers, networks } = cluster.engines.one;
-  expect([...containers.keys(), ...networks.keys()]).toEqual([]);
+  const { containers, networks, volumes } = cluster.engines.one;
+  expect([...volumes.keys()].filter((name) => name.includes('rehearsal'))).toEqual([]);
+  expect([...containers.keys(), ...networks.keys(), ...cluster.disk.files.keys()]).toEqual([]);
   expect(await cluster.volumeNames()).toEqual(['db']);
   return ended;
 }
@@ -65,9 +81,6 @@ function fileOf(path: string, text: string, mount = path): SavedFile {
   return { path, realPath: path, mount, copy };
 }
 
-const jobFilesOf = ({ jobs }: WatchCluster) =>
-  jobs.flatMap(({ files = [] }) => files).map(({ content, path }) => `${path}: ${String(content)}`);
-
 describe('a project of this host', () => {
   it('starts nothing while a path leads elsewhere than root has agreed', async () => {
     const { cluster, started } = await start();
@@ -78,7 +91,7 @@ describe('a project of this host', () => {
   });
 
   it('runs its own containers and read-only files, whatever the backup says', async () => {
-    const { cluster, started } = await start();
+    const { cluster, files, started } = await start();
     const script = '/srv/shop/start.sh';
     const own = {
       Cmd: ['serve'],
@@ -103,7 +116,7 @@ describe('a project of this host', () => {
       { target: '/data', isReadOnly: false },
       { target: '/start', isReadOnly: true },
     ]);
-    expect(jobFilesOf(cluster)).toEqual(['/files/files-0: own']);
+    expect([...files]).toEqual(['1-start.sh: own']);
   });
 
   it('gets the copy of a volume in place of its path, and skips a service that mounts a part of it', async () => {
@@ -147,7 +160,9 @@ describe('a project of this host', () => {
     const saved = [media, mail].map((place) => ({ ...place, backup: backupNameOf('shop', place) }));
     const specs = {
       web: {
-        HostConfig: { Binds: ['/srv/media:/media', '/srv/mail:/mail', '/srv/other:/other', '/:/host'] },
+        HostConfig: {
+          Binds: ['/srv/media:/media', '/srv/mail:/mail', '/srv/other:/other:ro', 'other:/volume'],
+        },
       },
     };
     cluster.defineProject(specs, { places: [media, mail, placeOf('project files', '/srv/shop/build')] });
@@ -157,14 +172,105 @@ describe('a project of this host', () => {
       error: expect.stringContaining('/srv/mail') as string,
     });
     await cluster.backUpProject(specs, { places: saved });
+    expect(await rehearse(cluster)).toMatchObject({ state: 'succeeded', error: '' });
+    expect(sourcesOf(started[0]!).toSorted()).toEqual([
+      'data-1',
+      'data-2',
+      'mounts/1-other',
+      expect.stringMatching(/^shop-rehearsal-\w+_empty-1$/),
+    ]);
+  });
+
+  it('restores into no volume, because other hosts can read those', async () => {
+    const { cluster } = await start();
+    const places = [
+      placeOf('directory', '/srv/keys', { backup: backupNameOf('shop', placeOf('directory', '/srv/keys')) }),
+    ];
+    const specs = { web: { HostConfig: { Binds: ['/srv/keys:/keys'] } } };
+    cluster.defineProject(specs, { places });
+    await cluster.backUpProject(specs, { places });
+    let volumes: string[] = [];
+    cluster.setSysctl = async () => void (volumes = await cluster.volumeNames());
+    const { id, state } = await rehearse(cluster);
+    expect({ state, volumes }).toEqual({ state: 'succeeded', volumes: ['db'] });
+    expect([...cluster.restic.directories.keys()].map((one) => one.replace(/^.*\/pools\//, ''))).toEqual([
+      `default/copy-${id}/data-0`,
+      `default/copy-${id}/data-1`,
+    ]);
+  });
+
+  it('has the rules of each copy for the files of the host', async () => {
+    const { cluster, started } = await start();
+    cluster.disk.files.set('/etc/localtime', 'UTC');
+    const specs = {
+      web: {
+        HostConfig: {
+          Binds: ['/etc/localtime:/etc/localtime', '/etc/timezone:/zone', '/run/dbus:/run/dbus'],
+        },
+      },
+      monitor: { HostConfig: { Binds: ['/:/host:ro'] } },
+    };
+    cluster.defineProject(specs);
+    await cluster.backUpProject(specs);
+    const { remarks } = await cluster.ended(await cluster.beginRehearsal());
+    expect(started.map(mountsOf)).toMatchObject([[{ source: '/etc/localtime', isReadOnly: true }]]);
+    expect(remarks).toContain('not started: monitor, because it mounts / of its host');
+  });
+
+  it('fails if no service can run, or if one does not come up', async () => {
+    const { cluster } = await start();
+    await cluster.backUpProject({ web: {} });
+    cluster.defineProject({ web: { HostConfig: { Privileged: true } } });
+    expect((await rehearse(cluster)).error).toMatch(/^no service can run.*web, because it is privileged/);
+    cluster.defineProject({ web: {}, db: {} });
+    const { troubles } = cluster.engines.one;
+    cluster.engines.one.onChange = (change) => {
+      if (/^start .*-db-1$/.test(change))
+        troubles.set(change.slice('start '.length), {
+          State: { Running: true, Health: { Status: 'unhealthy' } },
+        });
+    };
+    expect((await rehearse(cluster)).error).toContain('the data was restored, but service db is unhealthy');
+  });
+
+  it('begins anew after a crash, and leaves nothing', async () => {
+    const { cluster, started } = await start();
+    cluster.defineProject({ web: {} });
+    await cluster.backUpProject({ web: {} });
+    const crashed = Promise.withResolvers<undefined>();
+    cluster.hosts.one.duringPoint = async (point) => {
+      if (point !== 'after a container has started' || started.length > 1) return;
+      cluster.plugin('one').die();
+      crashed.resolve(undefined);
+      await new Promise(() => undefined);
+    };
+    const begun = await cluster.beginRehearsal();
+    await crashed.promise;
+    await cluster.restart('one');
+    expect((await cluster.ended(begun)).state).toBe('succeeded');
+    expect(started).toHaveLength(2);
+    expect([...cluster.engines.one.containers.keys(), ...cluster.disk.files.keys()]).toEqual([]);
+  });
+
+  it('removes the container, the network and the volume that an earlier version has left', async () => {
+    const { cluster } = await start();
+    cluster.defineProject({ web: {} });
+    await cluster.backUpProject({ web: {} });
+    const engine = cluster.engines.one;
+    let volumes: string[] = [];
+    cluster.hosts.one.duringPoint = async (point) => {
+      if (point !== 'before rehearsal: restoring and starting') return;
+      const [{ id } = { id: '' }] = await cluster.operations();
+      const Labels = { 'openebs.rehearsal': id };
+      const population = { operation: id, kind: 'rehearsal', volume: `rehearse-${id}` };
+      await cluster.undo('one').populator.create(ctx, population, { options: { size: '1G' } });
+      await engine.create(ctx, 'networks', 'former', { Labels });
+      await engine.create(ctx, 'containers', 'former', { Image: 'sha256:5', Labels });
+      await engine.startContainer(ctx, 'former');
+      volumes = await cluster.volumeNames();
+    };
     expect((await rehearse(cluster)).state).toBe('succeeded');
-    expect(started[0]?.HostConfig).toMatchObject({
-      Binds: [
-        expect.stringMatching(/\/data-1:\/media:rw,z$/),
-        expect.stringMatching(/\/data-2:\/mail:rw,z$/),
-      ],
-      Mounts: [{ Type: 'tmpfs', Target: '/other' }],
-    });
+    expect(volumes).toHaveLength(2);
   });
 
   it('says why it does not start a service that mounts a link', async () => {
@@ -190,7 +296,7 @@ describe('a project of this host', () => {
     await cluster.backUpProject(specs);
     expect((await rehearse(cluster)).remarks.slice(2)).toEqual([
       'not started: agent, because it is privileged',
-      'not started: sidecar, because it uses the network of a container that does not start',
+      'not started: sidecar, because it uses the network of a container that is not in the copy',
     ]);
     expect(started).toMatchObject([{ HostConfig: { SecurityOpt: ['apparmor=web'] } }]);
   });
@@ -286,8 +392,8 @@ describe('a project that only the backup has', () => {
     expect(printed.join('')).toContain('Env: ["PASSWORD=***"]');
   });
 
-  it('chooses no path of the host: each copy is held open, directly in the temporary volume', async () => {
-    const { cluster, started } = await start();
+  it('chooses no path of the host: each has a number, and none contains another one', async () => {
+    const { cluster, files: written, started } = await start();
     const places = [
       placeOf('directory', '/srv/x/..', { volume: 'whole', backup: 'first', isFile: true }),
       placeOf('directory', '/srv/x/link', { backup: 'second', isFile: true }),
@@ -300,24 +406,45 @@ describe('a project that only the backup has', () => {
     ];
     const Binds = ['whole:/a', '/srv/x/link:/b', '/srv/x:/c', '/conf:/d', '/conf/inner:/e'];
     await cluster.backUpProject({ web: { HostConfig: { Binds } } }, { files, places });
-    const { heldData } = cluster.hosts.one.plane.world;
-    const held: string[] = [];
-    cluster.setSysctl = () => Promise.resolve(void held.push(...heldData));
-    await verify(cluster, [], ['--yes']);
-    const top = asText(cluster.jobs[0]?.mounts?.[0]?.source);
-    const sources = mountsOf(started[0]!).map(({ source }) => source);
-    expect(sources).toEqual(
-      ['data-1', 'data-2', 'data-3', 'files-0', 'files-1'].map((name) => `${top}/${name}`),
-    );
-    const downloads = [...cluster.restic.directories.keys()];
-    expect(downloads.map((directory) => dirname(directory))).toEqual([top, top, top, top]);
-    expect(held).toEqual(expect.arrayContaining([...sources, ...downloads]));
-    expect(heldData.size).toBe(0);
-    expect(jobFilesOf(cluster)).toEqual([
-      '/files/files-0/inner/file: in',
-      '/files/files-0/inner/other: too',
-      '/files/files-1/file: in',
-      '/files/files-1/other: too',
+    const printed: string[] = [];
+    await verify(cluster, printed, ['--yes']);
+    expect(sourcesOf(started[0]!)).toEqual(['data-1', 'data-2', 'data-3', 'mounts/1-conf', 'mounts/2-inner']);
+    expect(new Set([...cluster.restic.directories.keys()].map((one) => dirname(one))).size).toBe(1);
+    expect([...written]).toEqual([
+      '1-conf/inner/file: in',
+      '1-conf/inner/other: too',
+      '2-inner/file: in',
+      '2-inner/other: too',
     ]);
+    expect(printed.join('')).toMatch(
+      /Binds: \["RESTORED\/data-1:\/a:rw,z".*"COPY\/mounts\/2-inner:\/e:rw,z"\]/,
+    );
+  });
+
+  it('writes no link and no setuid program for a file that Compose has copied', async () => {
+    const { cluster } = await start();
+    const archiveOf = (entry: Partial<TarItem['entry']>) => {
+      const usual = {
+        name: 'key',
+        type: 'file',
+        mode: 0o4755,
+        uid: 0,
+        gid: 0,
+        mtime: new Date(),
+        linkname: null,
+      };
+      return writeEntries([{ entry: { ...usual, ...entry }, content: Buffer.alloc(0) }]).toString('base64');
+    };
+    cluster.copiedFiles = [
+      { path: '/link', base64: archiveOf({ type: 'symlink', linkname: '/srv/shop' }) },
+      { path: '/program', base64: archiveOf({}) },
+    ];
+    await cluster.backUpProject({ web: {} });
+    const place = vi.spyOn(cluster.disk, 'place');
+    await verify(cluster, [], ['--yes']);
+    const trees = place.mock.calls
+      .map(([, tree]) => tree)
+      .filter(({ realPath }) => realPath.includes('/mounts/'));
+    expect(trees.flatMap(({ items }) => items)).toMatchObject([{ entry: { type: 'file', mode: 0o755 } }]);
   });
 });

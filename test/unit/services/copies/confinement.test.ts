@@ -1,13 +1,24 @@
 /** What the copy of a container keeps, and what its network is. */
 import { expect, it } from 'vitest';
-import type { ContainerSpec, HostConfig } from '../../../../../src/docker/shapes.js';
-import { asObject } from '../../../../../src/lib/json.js';
-import { confinedSpec } from '../../../../../src/services/backups/projects/confinement.js';
-import { createNetwork } from '../../../../../src/services/backups/projects/rehearsal-network.js';
-import { blockerOf } from '../../../../../src/services/copies/isolation/restrictions.js';
-import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
-import { ctx } from '../../../../fakes/volume-host.js';
-import { stub } from '../../../../support/stub.js';
+import type { SavedContainer } from '../../../../src/docker/saved-container.js';
+import type { ContainerSpec, HostConfig, Image } from '../../../../src/docker/shapes.js';
+import { asObject } from '../../../../src/lib/json.js';
+import type { CopyDeps } from '../../../../src/services/copies/deps.js';
+import { blockerOf } from '../../../../src/services/copies/isolation/restrictions.js';
+import { containersOf, type PlannedCopy, startAndCheck } from '../../../../src/services/copies/start.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+function plannedOf(containers: readonly SavedContainer[]): PlannedCopy {
+  const services = containers.map((container) => ({
+    container,
+    count: 1,
+    image: stub<Image>({}),
+    mounts: [],
+  }));
+  return { copy: { id: 'id', name: 'copy' }, origin: stub({ containers }), plan: stub({ services }) };
+}
 
 function copyOf(spec: ContainerSpec): ContainerSpec {
   const image = { reference: 'shop:1', id: 'sha256:5' };
@@ -20,7 +31,7 @@ function copyOf(spec: ContainerSpec): ContainerSpec {
     spec,
     copiedFiles: [],
   };
-  return confinedSpec({ operation: 'op', containers: [container], copies: [], top: '/top' }, container);
+  return containersOf(plannedOf([container]))[0]!.spec;
 }
 
 it('keeps each option that only restricts', () => {
@@ -71,15 +82,6 @@ it('adds the dropped capabilities and the hidden paths of a container to those o
   });
 });
 
-it('keeps a place read-only that it replaces with an empty one, unless another mount is below it', () => {
-  const Binds = ['/srv/a:/a:ro', '/srv/b:/b:ro', '/srv/c:/b/c'];
-  expect(copyOf({ HostConfig: { Binds } }).HostConfig?.Mounts?.map(({ ReadOnly }) => ReadOnly)).toEqual([
-    true,
-    false,
-    false,
-  ]);
-});
-
 it.each<HostConfig>([
   { SecurityOpt: ['seccomp=unconfined', 'apparmor:unconfined', 'no-new-privileges=false'] },
   { SecurityOpt: ['label=disable', 'label:disable', 'disable', 'label=type:spc_t', 'writable-cgroups=true'] },
@@ -97,14 +99,13 @@ it.each<HostConfig>([
   expect(copyOf({ HostConfig })).toEqual(copyOf({}));
 });
 
-it('leaves SELinux on, and gives a copy no raw sockets, no devices in memory, and no labels', () => {
+it('leaves SELinux on, and gives a copy no raw sockets, no devices in memory, and none of its labels', () => {
   const { HostConfig, Labels } = copyOf({
     Labels: { 'traefik.enable': 'true', 'com.docker.compose.project': 'shop' },
     HostConfig: { Tmpfs: { '/tmp': 'dev,suid,rshared,size=1m' } },
   });
   expect(HostConfig).toMatchObject({ SecurityOpt: [], CapDrop: ['NET_RAW'], Tmpfs: { '/tmp': 'size=1m' } });
-  expect(Labels).toMatchObject({ 'traefik.enable': 'false' });
-  expect(Labels).not.toHaveProperty(['com.docker.compose.project']);
+  expect(Labels).toMatchObject({ 'traefik.enable': 'false', 'com.docker.compose.project': 'copy' });
 });
 
 it.each<[string, HostConfig]>([
@@ -132,8 +133,9 @@ it.each([
     const missing = Object.assign(new Error('no such file'), { code: 'ENOENT' });
     return name.startsWith('net/ipv6/') ? Promise.reject(missing) : Promise.resolve();
   };
-  await createNetwork(ctx, stub({ engine: asEngine(engine), setSysctl }), 'op');
-  const { Id, Internal, Options } = engine.networks.get('openebs-rehearsal-op')!;
+  const store = stub<CopyDeps['store']>({ names: () => Promise.resolve(['copy']) });
+  await startAndCheck(ctx, stub({ engine: asEngine(engine), setSysctl, store, settleMs: 0 }), plannedOf([]));
+  const { Id, Internal, Options } = engine.networks.get('copy_default')!;
   const bridge = `br-${String(Id).slice(0, 12)}`;
   expect(Internal).toBe(true);
   expect(asObject(Options)['com.docker.network.bridge.gateway_mode_ipv4']).toBe(mode);
