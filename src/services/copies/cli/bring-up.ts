@@ -3,8 +3,9 @@ import type { CommandContext } from '../../../cli/command.js';
 import { waitFor } from '../../../cli/wait.js';
 import { formatDuration } from '../../../lib/duration.js';
 import { few, splitLines } from '../../../lib/text.js';
+import type { ComposeProject } from '../../projects/cli/front.js';
 import type { Expectation, Outcome } from '../update-checks.js';
-import { type Compose, compose, indented, LAST_LINES, run, type RunOptions } from './docker.js';
+import { compose, indented, LAST_LINES, run, type RunOptions } from './docker.js';
 
 export interface UpRequest extends RunOptions {
   /** The services to start. */
@@ -24,7 +25,7 @@ export interface UpResult {
 
 export async function bringUp(
   context: CommandContext,
-  project: Compose,
+  project: ComposeProject,
   request: UpRequest,
 ): Promise<UpResult> {
   const { args, expected, signal, timeoutMs } = request;

@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import path from 'node:path';
 import { exitCodes, Failure } from '../../../cli/command.js';
-import { type ComposeSource, shellVariablesOf } from '../../../docker/compose-source.js';
 import { splitLines } from '../../../lib/text.js';
+import type { ComposeProject } from '../../projects/cli/front.js';
 import type { CopyRecord } from '../record.js';
 
 export interface Ran {
@@ -49,21 +49,13 @@ export function run(program: string, args: readonly string[], { signal }: RunOpt
   });
 }
 
-/** A project, and its files. */
-export interface Compose {
-  readonly name: string;
-  readonly source: ComposeSource;
-  /** Each is `NAME=VALUE`, and replaces that of the caller. */
-  readonly variables?: readonly string[];
-}
-
-export function composeOf({ directory, name }: Pick<CopyRecord, 'directory' | 'name'>): Compose {
+export function composeOf({ directory, name }: Pick<CopyRecord, 'directory' | 'name'>): ComposeProject {
   return { name, source: { directory, files: [path.join(directory, 'compose.yaml')], envFiles: [] } };
 }
 
 /** It names the project and each file, so that no variable of the user's shell chooses another one. */
 export function compose(
-  { name, source, variables = [] }: Compose,
+  { name, source, variables = [] }: ComposeProject,
   args: readonly string[],
   options: RunOptions,
 ): Promise<Ran> {
@@ -74,15 +66,6 @@ export function compose(
     ...source.envFiles.map((file) => `--env-file=${file}`),
   ];
   return run('env', [...variables, 'docker', 'compose', '--ansi=never', ...all, ...args], options);
-}
-
-/**
- * Under sudo or cron, `~/data` and `${PWD}/data` would mean other directories than in the user's `up`.
- * @param dockerConfig the logins, the context and the plugins of Docker stay those of the caller
- */
-export function asItsUserRunsIt(project: Compose, dockerConfig: string): Compose {
-  const variables = [...shellVariablesOf(project.source), ['DOCKER_CONFIG', dockerConfig]];
-  return { ...project, variables: variables.map((pair) => pair.join('=')) };
 }
 
 /** @throws Failure if there is no Compose 2 or newer */

@@ -3,12 +3,12 @@ import { stat } from 'node:fs/promises';
 import { type CommandContext, exitCodes, Failure, printLines, printProgress } from '../../../cli/command.js';
 import { asObject, asText, type JsonObject, mapTexts, parseJson } from '../../../lib/json.js';
 import { splitLines, splitPair } from '../../../lib/text.js';
-import { servicesOf } from '../../projects/cli/front.js';
+import { type ComposeProject, servicesOf } from '../../projects/cli/front.js';
 import type { Service } from '../../projects/front.js';
 import type { Present } from '../update-hazards.js';
 import type { Pull } from '../pulls.js';
 import type { Expectation, ServiceContainer, Versions } from '../update-checks.js';
-import { type Compose, compose, indented, type RunOptions } from './docker.js';
+import { compose, indented, type RunOptions } from './docker.js';
 
 export interface Change {
   readonly service: string;
@@ -29,7 +29,7 @@ export const SLOW_MS = 120_000;
 /** @throws Failure if Compose cannot read the files */
 export async function readNextVersion(
   context: CommandContext,
-  project: Compose,
+  project: ComposeProject,
   options: RunOptions,
 ): Promise<NextVersion> {
   const { containers } = await readVersions(context, project, []);
@@ -56,7 +56,7 @@ export async function readNextVersion(
 
 export function readVersions(
   { admin }: CommandContext,
-  { name }: Compose,
+  { name }: ComposeProject,
   services: readonly Service[],
 ): Promise<Versions> {
   return admin.post(
@@ -72,7 +72,7 @@ function serviceIn(model: JsonObject, name: string): JsonObject {
 
 /** Adds the services with a profile that run, and what these depend on. */
 async function readModel(
-  project: Compose,
+  project: ComposeProject,
   running: readonly string[],
   options: RunOptions,
 ): Promise<JsonObject> {
@@ -93,7 +93,11 @@ async function readModel(
 }
 
 /** Gives each secret and config that comes from a variable its `content`. */
-async function withContents(project: Compose, model: JsonObject, options: RunOptions): Promise<JsonObject> {
+async function withContents(
+  project: ComposeProject,
+  model: JsonObject,
+  options: RunOptions,
+): Promise<JsonObject> {
   const kinds = ['secrets', 'configs'];
   const entriesOf = (kind: string) =>
     Object.entries(asObject(model[kind])).map(([name, one]) => [name, asObject(one)] as const);
@@ -112,7 +116,7 @@ async function withContents(project: Compose, model: JsonObject, options: RunOpt
 /** @throws Failure */
 export async function pullAndBuild(
   context: CommandContext,
-  project: Compose,
+  project: ComposeProject,
   next: NextVersion,
   options: RunOptions,
 ): Promise<void> {
@@ -182,7 +186,7 @@ export async function takeBackPull(
 }
 
 export async function findChanges(
-  { source }: Compose,
+  { source }: ComposeProject,
   { containers: existing, images, services }: NextVersion,
   { removed }: Present,
 ): Promise<Change[]> {

@@ -20,11 +20,11 @@ import { type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 import { table } from '../../../cli/output/table.js';
 import { few } from '../../../lib/text.js';
-import { toComposeProject } from '../../projects/cli/front.js';
+import { type ComposeProject, toComposeProject } from '../../projects/cli/front.js';
 import { bringUp } from './bring-up.js';
 import { confirmCost, openHere } from './clone.js';
 import { howToUse } from './describe.js';
-import { asItsUserRunsIt, type Compose, requireCompose } from './docker.js';
+import { requireCompose } from './docker.js';
 import { checkMounts, confirmNetwork, requireShellVariables } from './guards.js';
 import type { updatedProjectJson } from './json.js';
 import { type Lease, withLease } from './lease.js';
@@ -57,7 +57,7 @@ export const updateProject: Run<UpdateOptions, Report> = async ({ names: [name =
   return withLease(context, name, (lease) => new Update(context, lease, project, options).run());
 };
 
-async function findProject(context: CommandContext, name: string): Promise<Compose> {
+async function findProject(context: CommandContext, name: string): Promise<ComposeProject> {
   const open = await openHere(context, name);
   const { containers, source } = open.view;
   if (containers.length === 0)
@@ -70,20 +70,20 @@ async function findProject(context: CommandContext, name: string): Promise<Compo
       exitCodes.failed,
       `this host does not have the Compose files of project ${name}: run "docker compose up -d" once in its directory here`,
     );
-  return asItsUserRunsIt(toComposeProject(open), context.dockerConfig);
+  return toComposeProject(open, context);
 }
 
 class Update {
   readonly #context: CommandContext;
   readonly #lease: Lease;
-  readonly #project: Compose;
+  readonly #project: ComposeProject;
   readonly #options: UpdateOptions;
   #changes: readonly Change[] = [];
   #trial: Trial | undefined;
   /** The real project may have new containers. */
   #isApplied = false;
 
-  constructor(context: CommandContext, lease: Lease, project: Compose, options: UpdateOptions) {
+  constructor(context: CommandContext, lease: Lease, project: ComposeProject, options: UpdateOptions) {
     this.#context = context;
     this.#lease = lease;
     this.#project = project;

@@ -4,7 +4,8 @@
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
-import type { ComposeSource } from '../../../docker/compose-source.js';
+import type { CommandContext } from '../../../cli/command.js';
+import { type ComposeSource, shellVariablesOf } from '../../../docker/compose-source.js';
 import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
 import type { Deployment, Service } from '../model/deployment.js';
@@ -17,14 +18,23 @@ const READ_TIMEOUT_MS = 120_000;
 export interface ComposeProject {
   readonly name: string;
   readonly source: ComposeSource;
+  /** Each is `NAME=VALUE`, and replaces that of the caller. */
+  readonly variables?: readonly string[];
 }
 
 /** The host that has the files of a project. */
 export type Home = Pick<OpenProject, 'home' | 'isHomeHere'>;
 
-/** Returns how to ask Compose about a project. */
-export function toComposeProject({ view: { name, source } }: Pick<OpenProject, 'view'>): ComposeProject {
-  return { name, source };
+/**
+ * Returns how to ask Compose about a project. Under sudo or cron, `~/data` and `${PWD}/data` would mean other
+ * directories than in the user's `up`. The logins, the context and the plugins of Docker stay the caller's.
+ */
+export function toComposeProject(
+  { view: { name, source } }: Pick<OpenProject, 'view'>,
+  { dockerConfig }: Pick<CommandContext, 'dockerConfig'>,
+): ComposeProject {
+  const variables = [...shellVariablesOf(source), ['DOCKER_CONFIG', dockerConfig]];
+  return { name, source, variables: variables.map((pair) => pair.join('=')) };
 }
 
 /**
@@ -119,6 +129,8 @@ function runCompose(
   input: string,
 ): Promise<{ readonly output: string | null; readonly errors: string }> {
   const all = [
+    ...(project.variables ?? []),
+    'docker',
     'compose',
     `--project-name=${project.name}`,
     `--project-directory=${project.source.directory}`,
@@ -126,7 +138,7 @@ function runCompose(
   ];
   return new Promise((resolve) => {
     const options = { timeout: COMPOSE_TIMEOUT_MS, maxBuffer: 64 * 2 ** 20 };
-    const child = execFile('docker', all, options, (failure, output, errors) => {
+    const child = execFile('env', all, options, (failure, output, errors) => {
       resolve({ output: failure ? null : output, errors });
     });
     // The pipe breaks if docker is missing, which the callback reports too.

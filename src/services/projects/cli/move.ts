@@ -26,7 +26,7 @@ async function requestMove(
   const { containers, mounted } = open.view;
   const onDisk =
     containers.length > 0 && open.isHomeHere
-      ? await readDeployment(open, toComposeProject(open), mounted)
+      ? await readDeployment(open, toComposeProject(open, context), mounted)
       : undefined;
   const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, onDisk };
   return context.admin.post('/v1/projects/moves', body, CHANGE_TIMEOUT_MS);

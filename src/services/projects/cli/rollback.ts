@@ -47,7 +47,7 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
     rejectMissingPaths(project, keepData ? { ...snapshot, directories: [] } : snapshot);
   const readRequest = async () => {
     const paths = snapshot.files.map(({ path }) => path);
-    const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted, paths);
+    const onDisk = await readDeployment(open, toComposeProject(open, context), open.view.mounted, paths);
     return { project, snapshot: snapshot.name, keepData, dataOnly, onDisk };
   };
   const request = await readRequest();

@@ -37,7 +37,7 @@ export const snapshotProject: Run<YesOption, JsonOf<typeof projectSnapshotJson>>
 ) => {
   const open = await openProject(context, project);
   const { admin } = open;
-  const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted);
+  const onDisk = await readDeployment(open, toComposeProject(open, context), open.view.mounted);
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
   const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, onDisk, maxHoldMs };

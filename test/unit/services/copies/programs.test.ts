@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { runCheck } from '../../../../src/services/copies/cli/check.js';
-import { asItsUserRunsIt, compose } from '../../../../src/services/copies/cli/docker.js';
+import { compose } from '../../../../src/services/copies/cli/docker.js';
+import { servicesOf, toComposeProject } from '../../../../src/services/projects/cli/deployment.js';
+import { stub } from '../../../support/stub.js';
 
 const { signal } = new AbortController();
 let directory: string;
@@ -24,17 +26,19 @@ afterEach(() => {
 
 it("gives Compose the project's HOME and PWD, and the caller's settings of Docker", async () => {
   // A shell would replace a PWD that is not its directory.
-  fakeDocker("tr '\\0' '\\n' </proc/$$/environ");
+  fakeDocker(
+    "tr '\\0' '\\n' </proc/$$/environ | grep -E '^(HOME|PWD|DOCKER_CONFIG)=' | sort | xargs | tr ' ' , | sed 's/^/web /'",
+  );
+  vi.stubEnv('HOME', '/root');
   const source = { directory: '/home/anna/shop', files: [], envFiles: [] };
-  const { output } = await compose(asItsUserRunsIt({ name: 'shop', source }, '/root/.docker'), ['config'], {
-    signal,
-  });
-  expect(
-    output
-      .split('\n')
-      .filter((line) => /^(HOME|PWD|DOCKER_CONFIG)=/.test(line))
-      .toSorted(),
-  ).toEqual(['DOCKER_CONFIG=/root/.docker', 'HOME=/home/anna', 'PWD=/home/anna/shop']);
+  const project = toComposeProject(
+    { view: stub({ name: 'shop', source }) },
+    { dockerConfig: '/root/.docker' },
+  );
+  const variables = 'DOCKER_CONFIG=/root/.docker,HOME=/home/anna,PWD=/home/anna/shop';
+  expect((await compose(project, ['config'], { signal })).output).toBe(`web ${variables}\n`);
+  // Snapshots, rollbacks and moves ask this way.
+  expect(await servicesOf(project, { services: { web: {} } })).toMatchObject([{ hash: variables }]);
 });
 
 it.each([
