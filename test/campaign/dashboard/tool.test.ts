@@ -146,6 +146,33 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     );
   });
 
+  it('opens a copy of a snapshot, and one of a backup', async () => {
+    await shop.run(
+      'echo milk >data/orders; docker openebs snapshot create -p shop monday --yes; echo tea >data/orders',
+    );
+    for (const [entry, source, copy, orders] of [
+      ['monday', 'snapshot monday', 'shop-copy', 'milk'],
+      ['manual, ', 'backup ', 'shop-copy-2', 'tea'],
+    ] as const) {
+      await page.reload();
+      await point(entry).locator('summary').click();
+      await button('Open a copy', point(entry)).click();
+      await shows(dialog(), new RegExp(`copy of shop \\(${source}.* Start ${copy}\\?`));
+      expect(await shop.run('ls /srv')).not.toContain(copy);
+      await button('Open a copy', dialog()).click();
+      await shows(dialog().getByRole('status'), `to remove it: docker openebs project rm ${copy}`);
+      await shoot(copy);
+      await button('Close').click();
+      expect(await new Application(host, copy).inside('web', 'cat /data/orders; rm /data/orders')).toBe(
+        orders,
+      );
+    }
+    await shop.run(
+      'docker openebs project rm -f shop-copy shop-copy-2; docker openebs snapshot rm -p shop monday',
+    );
+    expect(await shop.run('cat data/orders')).toBe('tea');
+  });
+
   it('browses a backup, and downloads a file', async () => {
     await page.reload();
     await point('manual, ').locator('summary').click();

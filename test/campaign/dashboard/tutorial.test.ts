@@ -1,7 +1,8 @@
 /** Runs the blocks of docs/tutorial.md on one bare host, from the release folder. */
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { Application, OWN_SRV } from '../../support/applications.js';
+import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
 import { startDashboard } from '../../support/dashboard.js';
 import { startLabHost } from '../../support/lab.js';
@@ -10,7 +11,7 @@ import { blockOf } from '../../support/pages.js';
 
 /** Leaves out what differs in each run, and the answers, which a terminal shows as they are typed. */
 const comparable = (text: string) =>
-  text.replaceAll(/trial-\w+|\d+ s ago|\/\S+(?=\/staging)/g, '*').replaceAll('[y/N] y', '[y/N] ');
+  text.replaceAll(/trial-\w+|\d+ s ago/g, '*').replaceAll('[y/N] y', '[y/N] ');
 
 it('installs, protects a project, undoes an update, tries one, rehearses a restore and starts the dashboard', async ({
   skip,
@@ -18,10 +19,11 @@ it('installs, protects a project, undoes an update, tries one, rehearses a resto
   if (whyNoConda !== null) skip(whyNoConda);
   const host = await startLabHost({
     name: 'tutorial',
-    bootScript: 'for dir in /usr/local/lib /srv; do mount -t tmpfs -o mode=755 none $dir; done',
+    // On the machine's file system, `protect` would keep its originals at the top of that.
+    bootScript: `mount -t tmpfs -o mode=755 none /usr/local/lib; ${OWN_SRV}`,
   });
   onTestFinished(() => host.close());
-  const shop = new ComposeProject(host, 'home');
+  const shop = new Application(host, 'shop');
   await shop.run(join(repository, 'build/release/*/install.sh'));
   await installCompose(host, '5.5.1');
   // A lab host has no registry, so its own image replaces nginx.
@@ -29,7 +31,9 @@ it('installs, protects a project, undoes an update, tries one, rehearses a resto
   for (const tag of ['1.27', '1.28'])
     await host.ok('commit', '--change', `ENV VERSION=${tag}`, id, `nginx:${tag}`);
 
-  shop.write('compose.yaml', blockOf('tutorial', 'services:').replace('image:', 'init: true\n    image:'));
+  await shop.write({
+    'compose.yaml': blockOf('tutorial', 'services:').replace('image:', 'init: true\n    image:'),
+  });
   await shop.run(blockOf('tutorial', 'echo tea'));
   // The test has no terminal, and its update loses the data.
   await shop.run(
@@ -39,9 +43,9 @@ it('installs, protects a project, undoes an update, tries one, rehearses a resto
       .replace('up -d', 'up -d && docker compose exec web rm /data/orders'),
   );
   expect(await shop.run('docker compose exec web cat /data/orders')).toBe('tea');
-  expect(shop.read('compose.yaml')).toContain('nginx:1.27');
+  expect(await shop.run('cat compose.yaml')).toContain('nginx:1.27');
   const expectOutput = async (script: string, shown: string) => {
-    shop.write('../block.sh', script.replaceAll('sudo ', ''));
+    await shop.write({ '../block.sh': script.replaceAll('sudo ', '') });
     const printed = comparable(await shop.run("echo y | script -qec 'sh -e ../block.sh' /dev/null"));
     for (const line of comparable(blockOf('tutorial', shown)).split('\n'))
       expect.soft(printed).toContain(line);
@@ -62,5 +66,5 @@ it('installs, protects a project, undoes an update, tries one, rehearses a resto
   expect(await shop.run('docker openebs project inspect shop')).toContain('it ran again');
   expect((await startDashboard(host)).origin).toContain('127.0.0.1');
   await shop.run('docker openebs project unprotect shop --yes; docker openebs backup repo rm practice --yes');
-  expect(shop.read('data/orders')).toBe('tea\n');
+  expect(await shop.run('cat data/orders')).toBe('tea');
 }, 900_000);
