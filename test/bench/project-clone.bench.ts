@@ -6,6 +6,7 @@ import { makeSharingPool } from '../support/snapshots.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
 const SERVICES = ['db', 'cache', 'web'];
+const POOL = '/var/lib/openebs/pools/instant';
 const DATA_MIB = sized(10 * 1024, 64);
 
 afterAll(() => {
@@ -15,10 +16,13 @@ afterAll(() => {
 test('measures the clone of a project', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const host = await applicationHost('clone-bench');
-  await makeSharingPool(host, 'instant', '24G');
+  // The data, and room for the original and for the clone to overwrite it: the pool demands that of a clone.
+  await makeSharingPool(host, 'instant', '48G');
   const shop = new Application(host, 'shop');
   const serviceOf = (name: string) => ({
     image: 'lab',
+    pull_policy: 'never',
+    stop_signal: 'SIGKILL',
     volumes: [`${name}:/data`],
     ...(name === 'web' && { ports: ['8080:80'], depends_on: ['db', 'cache'] }),
   });
@@ -33,19 +37,20 @@ test('measures the clone of a project', async ({ skip }) => {
     },
   });
   await shop.run('docker compose up -d; docker openebs project protect --yes -o backup=none');
-  await shop.inside(
-    'db',
-    `dd if=/dev/zero of=/data/rows bs=1M count=${String(DATA_MIB)} oflag=direct conv=fsync`,
+  await shop.run(
+    `docker exec shop-db-1 dd if=/dev/zero of=/data/rows bs=1M count=${String(DATA_MIB)} oflag=direct conv=fsync`,
   );
   const usedMiB = async () =>
-    Number(await host.shellOk('sync; df --output=used -m /var/lib/openebs/pools/instant | tail -1'));
+    Number(await host.shellOk(`sync -f ${POOL}; df --output=used -m ${POOL} | tail -1`));
+  // Zeros that have become holes would make any clone cheap.
+  expect(await usedMiB()).toBeGreaterThanOrEqual(DATA_MIB);
 
   const [ups, clones, growths] = [[], [], []] as [number[], number[], number[]];
   for (let round = 0; round < sized(3, 1); round += 1) {
     await shop.run('docker compose down');
     ups.push(await timedMs(() => shop.run('docker compose up -d')));
     const before = await usedMiB();
-    clones.push(await timedMs(() => shop.run('docker openebs project clone --as staging')));
+    clones.push(await timedMs(() => shop.run('docker openebs project clone --as staging --yes')));
     growths.push((await usedMiB()) - before);
     expect(await new Application(host, 'staging').inside('db', 'stat -c %s /data/rows')).toBe(
       String(DATA_MIB * 2 ** 20),
@@ -62,4 +67,4 @@ test('measures the clone of a project', async ({ skip }) => {
     goal: DATA_MIB / 100,
     yardstick: '1 % of its data',
   });
-});
+}, 1_200_000);
