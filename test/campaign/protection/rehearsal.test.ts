@@ -34,7 +34,7 @@ const hardened = {
   cap_add: ['NET_ADMIN'],
   read_only: true,
   tmpfs: ['/tmp:noexec'],
-  volumes: ['data:/data', './note:/note', './conf:/conf:ro'],
+  volumes: ['data:/data', './note:/note', './conf:/conf:ro', 'memory:/memory', '/etc/passwd:/users:ro'],
   // The test creates this file when it has looked at the copy.
   healthcheck: { test: ['CMD', 'test', '-e', '/tmp/seen'], interval: '1s', retries: 1000 },
 };
@@ -49,14 +49,17 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
     await initCluster(host, 1);
     repository = await addLocalRepository(host);
     shop = new Application(host, 'shop');
-    const volumes = { data: { driver: 'openebs', driver_opts: { size: '100M' } } };
+    const volumes = {
+      data: { driver: 'openebs', driver_opts: { size: '100M' } },
+      memory: { driver_opts: { type: 'tmpfs', device: 'tmpfs' } },
+    };
     await shop.write({
       'compose.yaml': { services: { app: hardened }, volumes },
       note: 'note\n',
       'conf/file': 'conf\n',
     });
     await shop.run(`mkdir ${VICTIM}; docker compose up -d`);
-    await shop.inside('app', 'echo rows >/data/rows; sync /data/rows; touch /tmp/seen');
+    await shop.inside('app', 'echo rows >/data/rows; sync /data/rows; touch /tmp/seen /memory/real');
     await shop.run('docker openebs backup create --project shop');
     await forgeBackup('shop', 'echo note >data/note');
   }, 2 * LONG_WAIT_MS);
@@ -152,6 +155,7 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
     const printed = await rehearseShop(async (copy) => {
       const inCopy = (script: string) => host.ok('exec', copy, 'sh', '-ec', script);
       expect(await inCopy('cat /data/rows /note /conf/file')).toBe('rows\nnote\nconf');
+      expect(await inCopy('ls /memory; grep -c ^root: /users')).toBe('1');
       // Other hosts can read each volume.
       expect(await shop.run('docker openebs volume ls -q')).toBe('shop_data');
       expect(await shop.run('stat -c "%u %a" /var/lib/openebs/pools/default/copy-*')).toBe('0 700');

@@ -23,11 +23,7 @@ async function start() {
   const files = new Set<string>();
   engine.onChange = (change) => {
     if (!change.startsWith('start ')) return;
-    const { spec } = engine.containers.get(change.slice('start '.length))!;
-    started.push(spec);
-    // A real engine creates these itself.
-    for (const { Source, Type, VolumeOptions } of spec.HostConfig?.Mounts ?? [])
-      if (Type === 'volume') engine.volumes.set(Source!, { Driver: 'local', ...VolumeOptions });
+    started.push(engine.containers.get(change.slice('start '.length))!.spec);
     for (const [file, text] of cluster.disk.files)
       if (file.includes('/mounts/')) files.add(`${file.replace(/^.*\/mounts\//, '')}: ${text}`);
   };
@@ -42,8 +38,7 @@ const sourcesOf = (spec: ContainerSpec) =>
 
 async function rehearse(cluster: WatchCluster) {
   const ended = await cluster.ended(await cluster.beginRehearsal());
-  const { containers, networks, volumes } = cluster.engines.one;
-  expect([...volumes.keys()].filter((name) => name.includes('rehearsal'))).toEqual([]);
+  const { containers, networks } = cluster.engines.one;
   expect([...containers.keys(), ...networks.keys(), ...cluster.disk.files.keys()]).toEqual([]);
   expect(await cluster.volumeNames()).toEqual(['db']);
   return ended;
@@ -161,7 +156,7 @@ describe('a project of this host', () => {
     const specs = {
       web: {
         HostConfig: {
-          Binds: ['/srv/media:/media', '/srv/mail:/mail', '/srv/other:/other:ro', 'other:/volume'],
+          Binds: ['/srv/media:/media', '/srv/mail:/mail', '/srv/other:/other:ro'],
         },
       },
     };
@@ -173,12 +168,7 @@ describe('a project of this host', () => {
     });
     await cluster.backUpProject(specs, { places: saved });
     expect(await rehearse(cluster)).toMatchObject({ state: 'succeeded', error: '' });
-    expect(sourcesOf(started[0]!).toSorted()).toEqual([
-      'data-1',
-      'data-2',
-      'mounts/1-other',
-      expect.stringMatching(/^shop-rehearsal-\w+_empty-1$/),
-    ]);
+    expect(sourcesOf(started[0]!).toSorted()).toEqual(['data-1', 'data-2', 'mounts/1-other']);
   });
 
   it('restores into no volume, because other hosts can read those', async () => {
