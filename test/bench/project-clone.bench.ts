@@ -7,6 +7,7 @@ import { atMost, median, report, sized, timedMs } from './table.js';
 
 const SERVICES = ['db', 'cache', 'web'];
 const POOL = '/var/lib/openebs/pools/instant';
+const ROUNDS = sized(3, 1);
 const DATA_MIB = sized(10 * 1024, 64);
 
 afterAll(() => {
@@ -46,9 +47,12 @@ test('measures the clone of a project', async ({ skip }) => {
   expect(await usedMiB()).toBeGreaterThanOrEqual(DATA_MIB);
 
   const [ups, clones, growths] = [[], [], []] as [number[], number[], number[]];
-  for (let round = 0; round < sized(3, 1); round += 1) {
+  for (let round = 0; round < ROUNDS; round += 1) {
     await shop.run('docker compose down');
     ups.push(await timedMs(() => shop.run('docker compose up -d')));
+  }
+  // Not in turns: the plugin still works on each `up` when that has returned.
+  for (let round = 0; round < ROUNDS; round += 1) {
     const before = await usedMiB();
     clones.push(await timedMs(() => shop.run('docker openebs project clone --as staging --yes')));
     growths.push((await usedMiB()) - before);

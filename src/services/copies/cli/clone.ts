@@ -16,7 +16,7 @@ import type { JsonOf } from '../../../cli/json/shape.js';
 import { facts } from '../../../cli/output/table.js';
 import { findPoint, type Point } from '../../../cli/point-in-time.js';
 import { few, splitLines } from '../../../lib/text.js';
-import { type OpenProject, openProject } from '../../projects/cli/front.js';
+import { type OpenProject, openProject, SEARCH_TIMEOUT_MS } from '../../projects/cli/front.js';
 import { confirmSnapshotCost } from '../../snapshots/cli/front.js';
 import type { NewCopy } from '../copies.js';
 import type { CopyRequest } from '../request.js';
@@ -46,8 +46,10 @@ export const cloneProject: Run<CloneOptions, JsonOf<typeof clonedProjectJson>> =
     names: [project = ''],
     options,
   } = call;
-  const open = await openHere(context, project);
-  const snapshot = options.at === undefined ? undefined : chooseSnapshot(open, options.at).name;
+  const { at } = options;
+  // The view of a project costs a dozen engine calls, and a copy of the present does not need it.
+  if (at === undefined) await requireHere(context, project);
+  const snapshot = at === undefined ? undefined : chooseSnapshot(await openHere(context, project), at).name;
   const isOfNow = snapshot === undefined && !options.dryRun;
   const maxHoldMs = isOfNow ? await confirmCost(context, project, options) : undefined;
   return cloneWith(context, call, (request) =>
@@ -103,17 +105,22 @@ export function cloneWith(
   });
 }
 
-/** @throws Failure if the project runs on another host, where this command cannot call Compose */
+/** @throws as `requireHere` */
 export async function openHere(context: CommandContext, project: string): Promise<OpenProject> {
-  const open = await openProject(context, project);
-  if (!open.isHere)
-    throw new Failure(exitCodes.failed, `project ${project} is on host ${open.host}: run the command there`);
+  await requireHere(context, project);
+  return openProject(context, project, true);
+}
+
+/** @throws Failure if the project runs on another host, where this command cannot call Compose */
+async function requireHere(context: CommandContext, project: string): Promise<void> {
+  const { host, node, self } = await context.admin.get('/v1/project-hosts/:name', { name: project }, SEARCH_TIMEOUT_MS);
+  if (node !== self)
+    throw new Failure(exitCodes.failed, `project ${project} is on host ${host}: run the command there`);
   if (context.usesAllHosts === true)
     throw new Failure(
       exitCodes.usage,
       'Compose could start the copy on another host: run the command with "docker --context default"',
     );
-  return open;
 }
 
 /** Returns the `maxHoldMs` for a snapshot of the project. */
