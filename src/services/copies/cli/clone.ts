@@ -113,7 +113,11 @@ export async function openHere(context: CommandContext, project: string): Promis
 
 /** @throws Failure if the project runs on another host, where this command cannot call Compose */
 async function requireHere(context: CommandContext, project: string): Promise<void> {
-  const { host, node, self } = await context.admin.get('/v1/project-hosts/:name', { name: project }, SEARCH_TIMEOUT_MS);
+  const { host, node, self } = await context.admin.get(
+    '/v1/project-hosts/:name',
+    { name: project },
+    SEARCH_TIMEOUT_MS,
+  );
   if (node !== self)
     throw new Failure(exitCodes.failed, `project ${project} is on host ${host}: run the command there`);
   if (context.usesAllHosts === true)

@@ -22,7 +22,10 @@ export const backupWatchCommands: readonly Command[] = [
       project: optional(projectName, 'Rehearse the restore of this Compose project', 'p'),
       repo: optional(repositoryName, 'With --project: read this repository'),
       host: optional(hostName, 'Host for the temporary volume (default: the one that stores the volume)'),
-      pool: optional(text('POOL'), 'Pool for the restored data (default: that of the volume, or of the host)'),
+      pool: optional(
+        text('POOL'),
+        'Pool for the restored data (default: that of the volume, or of the host)',
+      ),
       readAll: flag('Also download and check the data of all other backups in the repository'),
       yes: flag('With --project: do not ask before starting containers that only the backup has', 'y'),
     },
