@@ -3,7 +3,7 @@ import { type Call, type CommandContext, exitCodes, Failure, printProgress } fro
 import { parsePointInTime, type Point } from '../../../cli/point-in-time.js';
 import { attempt } from '../../../lib/attempt.js';
 import { type CloneOptions, type CloneOutput, loadCloning } from '../../copies/cli/front.js';
-import { confirmContainers } from './rehearsal-consent.js';
+import { confirmContainers } from './container-consent.js';
 import { readPoints } from './restore/request.js';
 
 export interface BackupCloneOptions extends CloneOptions {

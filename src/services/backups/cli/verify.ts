@@ -3,7 +3,7 @@ import { type CommandContext, exitCodes, Failure, type Output, type Run } from '
 import { openProject } from '../../projects/cli/front.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
-import { confirmContainers } from './rehearsal-consent.js';
+import { confirmContainers } from './container-consent.js';
 import type { verificationJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 import { BEGIN_TIMEOUT_MS, READ_TIMEOUT_MS } from './time-limits.js';

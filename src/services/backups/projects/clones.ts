@@ -24,19 +24,19 @@ import {
 import { isProjectName, MAX_DIRECTORY_BYTES, type Project } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { Repository } from '../restic/restic.js';
-import { flushEntries, type RestoredEntry, restoreEntries, withRoomFor } from './copies.js';
+import { flushEntries, type RestoredEntry, restoreEntries, withRoomFor } from './restored-entries.js';
 import { removeFormerParts } from './former-parts.js';
 import {
   digestOf,
   findOwnProject,
   findRepository,
   originOf,
-  planRehearsal,
+  planClone,
   previewOf,
-  type RehearsalPlan,
-  type RehearsalPreview,
+  type ClonePlan,
+  type ContainersPreview,
   type Restoring,
-} from './rehearsal-plan.js';
+} from './clone-plan.js';
 
 const BACKUP_CLONE = 'backup clone';
 
@@ -63,15 +63,15 @@ const parametersShape = z.object({
 type Parameters = z.infer<typeof parametersShape>;
 
 interface Planned {
-  readonly plan: RehearsalPlan;
+  readonly plan: ClonePlan;
   readonly repository: Repository;
 }
 
-/** @throws `conflict` if the plan has another digest than the given one; as `planRehearsal` */
+/** @throws `conflict` if the plan has another digest than the given one; as `planClone` */
 async function planOf(ctx: Ctx, deps: BackupDeps, choice: Choice, digest?: string): Promise<Planned> {
   const { project } = choice;
   const repository = await findRepository(ctx, deps, choice);
-  const plan = await planRehearsal(ctx, deps, { project, repository, own: null, point: choice });
+  const plan = await planClone(ctx, deps, { project, repository, own: null, point: choice });
   if (digest === undefined || digest === digestOf(plan)) return { plan, repository };
   throw new AppError(
     'conflict',
@@ -110,7 +110,7 @@ export function backupCloneKind(deps: BackupDeps): OperationKind<Parameters> {
 
 /** What root must confirm, unless this host has the same containers. */
 export interface ClonePreview {
-  readonly preview: RehearsalPreview;
+  readonly preview: ContainersPreview;
   readonly isKnown: boolean;
 }
 
@@ -155,7 +155,7 @@ export async function originOfBackup(
 }
 
 /** Only this host's own project names paths. */
-function cloneOriginOf(plan: RehearsalPlan, own: Project | null, how?: Restoring): Origin {
+function cloneOriginOf(plan: ClonePlan, own: Project | null, how?: Restoring): Origin {
   const restored = plan.restored.filter((one) => !isReadInPlace(one, own));
   const origin = originOf({ ...plan, restored }, how);
   if (own === null) return origin;

@@ -22,18 +22,18 @@ import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf } from '../summary.js';
 import type { BackupDeps } from '../deps.js';
-import { bytesOf, restoreEntries, withRoomFor } from './copies.js';
+import { bytesOf, restoreEntries, withRoomFor } from './restored-entries.js';
 import { removeFormerParts } from './former-parts.js';
 import {
   digestOf,
   findOwnProject,
   findRepository,
   originOf,
-  planRehearsal,
+  planClone,
   previewOf,
-  type RehearsalPlan,
-  type RehearsalPreview,
-} from './rehearsal-plan.js';
+  type ClonePlan,
+  type ContainersPreview,
+} from './clone-plan.js';
 import { changeSummary, type ProjectBackupSummary } from './summaries.js';
 
 export interface RehearsalRequest {
@@ -106,12 +106,12 @@ export class Rehearsals {
    * Returns what root must confirm before `begin`; null if this host has the project.
    * @throws as `begin`, and `not_found` if the repository lacks a backup
    */
-  async preview(ctx: Ctx, request: RehearsalRequest): Promise<RehearsalPreview | null> {
+  async preview(ctx: Ctx, request: RehearsalRequest): Promise<ContainersPreview | null> {
     const deps = this.#deps;
     const project = parseProjectName(request.project);
     if (await findOwnProject(ctx, deps, project)) return null;
     const repository = await findRepository(ctx, this.#deps, request);
-    return previewOf(ctx, deps, await planRehearsal(ctx, deps, { project, repository, own: null }));
+    return previewOf(ctx, deps, await planClone(ctx, deps, { project, repository, own: null }));
   }
 
   /**
@@ -136,7 +136,7 @@ export class Rehearsals {
     });
   }
 
-  async #plan(ctx: Ctx, { confirmed, project }: Parameters, repository: Repository): Promise<RehearsalPlan> {
+  async #plan(ctx: Ctx, { confirmed, project }: Parameters, repository: Repository): Promise<ClonePlan> {
     const own = await findOwnProject(ctx, this.#deps, project, { withSecrets: true });
     const verify = `docker openebs backup verify --project ${project}`;
     if (own === null && confirmed === undefined)
@@ -144,7 +144,7 @@ export class Rehearsals {
         'conflict',
         `this host has only the backup of project ${project}, whose containers root must confirm: run "${verify}"`,
       );
-    const plan = await planRehearsal(ctx, this.#deps, { project, repository, own });
+    const plan = await planClone(ctx, this.#deps, { project, repository, own });
     if (confirmed === undefined || confirmed === digestOf(plan)) return plan;
     throw new AppError(
       'conflict',
@@ -240,7 +240,7 @@ export class Rehearsals {
 }
 
 /** Retention keeps whole runs, so one backup of each is enough. */
-function provenBy({ files, restored }: RehearsalPlan): string[] {
+function provenBy({ files, restored }: ClonePlan): string[] {
   const byRun = new Map([files, ...restored.map(({ backup }) => backup)].map(({ id, run }) => [run, id]));
   return Array.from(byRun.values(), (id) => id.slice(0, 8));
 }

@@ -25,7 +25,7 @@ import {
   VOLUME_FILE,
 } from '../../../../src/services/backups/format.js';
 import { backupCloneKind } from '../../../../src/services/backups/projects/clones.js';
-import { digestOf, planRehearsal } from '../../../../src/services/backups/projects/rehearsal-plan.js';
+import { digestOf, planClone } from '../../../../src/services/backups/projects/clone-plan.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
 import { ProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
@@ -171,7 +171,7 @@ export class WatchCluster extends UndoCluster {
     return this.on('one', async () => {
       const deps = this.#deps!;
       const choice = { project: 'shop', ids: [] };
-      const plan = await planRehearsal(ctx, deps, { ...choice, repository: fakeRepository(), own: null });
+      const plan = await planClone(ctx, deps, { ...choice, repository: fakeRepository(), own: null });
       const entries = plan.restored.map(({ name }) => name);
       const parameters = {
         choice,

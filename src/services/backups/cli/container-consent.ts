@@ -6,7 +6,7 @@ import { type CommandContext, printLines } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { asList, asText } from '../../../lib/json.js';
 import { count, plain, splitPair } from '../../../lib/text.js';
-import type { PreviewedContainer, RehearsalPreview } from '../projects/rehearsal-plan.js';
+import type { PreviewedContainer, ContainersPreview } from '../projects/clone-plan.js';
 
 interface ConsentOptions {
   readonly project: string;
@@ -19,7 +19,7 @@ interface ConsentOptions {
  */
 export async function confirmContainers(
   context: Pick<CommandContext, 'input' | 'printError'>,
-  { containers, restored, time }: RehearsalPreview,
+  { containers, restored, time }: ContainersPreview,
   { project, yes }: ConsentOptions,
 ): Promise<void> {
   printLines(context, [

@@ -34,11 +34,11 @@ import {
   withoutForeignProjects,
 } from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
-import type { RestoredEntry } from './copies.js';
+import type { RestoredEntry } from './restored-entries.js';
 import { knownSummary } from './summaries.js';
 
-/** All that a rehearsal writes and runs. It contains secrets. */
-export interface RehearsalPlan {
+/** All that a copy from a backup writes and runs. It contains secrets. */
+export interface ClonePlan {
   readonly project: string;
   /** The backup of the project's files. */
   readonly files: Backup;
@@ -85,11 +85,7 @@ export async function findOwnProject(
 }
 
 /** @throws `not_found` if the repository lacks a backup that the project needs; RepositoryError */
-export async function planRehearsal(
-  ctx: Ctx,
-  deps: BackupDeps,
-  request: PlanRequest,
-): Promise<RehearsalPlan> {
+export async function planClone(ctx: Ctx, deps: BackupDeps, request: PlanRequest): Promise<ClonePlan> {
   const { own, project, repository } = request;
   if (own) rejectChangedPaths(own);
   const chosen = await chooseLastBackups(ctx, deps, request);
@@ -123,7 +119,7 @@ const FOR_PREVIEW: Restoring = { pool: '', restore: () => Promise.resolve() };
  * Returns what the service of copies makes the copy from. It names no place of this host, so the copy mounts
  * only what is restored.
  */
-export function originOf(plan: RehearsalPlan, how = FOR_PREVIEW): Origin {
+export function originOf(plan: ClonePlan, how = FOR_PREVIEW): Origin {
   const { blockers, containers, files, project, restored, smallFiles } = plan;
   const entries = new Map(restored.flatMap(({ name, sources }) => sources.map((source) => [source, name])));
   return {
@@ -219,7 +215,7 @@ async function chooseContainers(
   deps: BackupDeps,
   unordered: readonly SavedContainer[],
   { isOwn, links, mountPaths }: ContainerFacts,
-): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
+): Promise<Pick<ClonePlan, 'containers' | 'blockers'>> {
   const all = inDependencyOrder(unordered);
   // A job that has ended, such as a migration, has done its work in the data.
   const wanted = all.some(({ wasRunning }) => wasRunning) ? all.filter(({ wasRunning }) => wasRunning) : all;
@@ -267,7 +263,7 @@ async function withLocalImages(
   return { ...container, image, mountedImages };
 }
 
-/** One container of a `RehearsalPreview`. */
+/** One container of a `ContainersPreview`. */
 export interface PreviewedContainer {
   readonly service: string;
   /** This host's names for the image whose ID is in `spec`. The name in the backup proves nothing. */
@@ -277,7 +273,7 @@ export interface PreviewedContainer {
 }
 
 /** What root must confirm if only the backup has the containers. Its texts are untrusted and secret. */
-export interface RehearsalPreview {
+export interface ContainersPreview {
   /** That of the backup, RFC 3339. */
   readonly time: string;
   readonly containers: readonly PreviewedContainer[];
@@ -290,9 +286,9 @@ export interface RehearsalPreview {
 export async function previewOf(
   ctx: Ctx,
   { copies, engine }: BackupDeps,
-  plan: RehearsalPlan,
+  plan: ClonePlan,
   origin = originOf(plan),
-): Promise<RehearsalPreview> {
+): Promise<ContainersPreview> {
   const containers: PreviewedContainer[] = [];
   for (const { image, service, spec } of await copies.preview(ctx, origin)) {
     const imageNames = (await engine.inspect(ctx, 'images', image.id))?.RepoTags ?? [];
@@ -303,6 +299,6 @@ export async function previewOf(
 }
 
 /** Changes with each container, image and file of a plan. The ID of a backup is the checksum of its data. */
-export function digestOf(plan: RehearsalPlan): string {
+export function digestOf(plan: ClonePlan): string {
   return createHash('sha256').update(JSON.stringify(plan)).digest('hex');
 }
