@@ -6,8 +6,11 @@ import * as copyNetwork from '../../../../src/services/copies/isolation/network.
 import * as resticBuild from '../../../../src/services/backups/restic/build.js';
 import type { BackupRequest } from '../../../../src/services/backups/restic/restic.js';
 import { plugin as copies } from '../../../../src/services/copies/plugin.js';
+import type { Core } from '../../../../src/services/core.js';
 import type { ServicePlugin } from '../../../../src/services/service.js';
 import { PluginCluster } from '../../plugin-cluster.js';
+import { allowCopies } from '../copies/copy-plugins.js';
+import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { fakeRepository, FakeRestic } from './restic.js';
 
 export class BackupPlugins extends PluginCluster {
@@ -41,6 +44,12 @@ export class BackupPlugins extends PluginCluster {
 
   protected override plugins(): ServicePlugin[] {
     return [...super.plugins(), copies, backups];
+  }
+
+  protected override coreOf(parts: PluginParts): Core {
+    const core = super.coreOf(parts);
+    const node = parts.node as Node;
+    return { ...core, jobs: allowCopies(this.disks[node], this.dockers[node], core.jobs) };
   }
 
   /** The job of restic mounts the snapshot of a volume. */

@@ -7,7 +7,7 @@ import type { Core } from '../../../../src/services/core.js';
 import type { ServicePlugin } from '../../../../src/services/service.js';
 import { stub } from '../../../support/stub.js';
 import { PluginCluster } from '../../plugin-cluster.js';
-import type { FakeDisk } from '../../user-disk.js';
+import { FakeDisk } from '../../user-disk.js';
 import type { PluginParts } from '../snapshots/snapshot-cluster.js';
 import type { MemoryEngine } from '../../memory-engine.js';
 
@@ -21,16 +21,16 @@ export class CopyPlugins extends PluginCluster {
   }
 
   protected override coreOf(parts: PluginParts): Core {
-    return withCopyFakes(super.coreOf(parts), this.disks.one, this.dockers.one);
+    const core = super.coreOf(parts);
+    fakeCompose();
+    return { ...core, jobs: allowCopies(this.disks.one, this.dockers.one, core.jobs) };
   }
 }
 
-/** Replaces Compose too. */
-function withCopyFakes(core: Core, disk: FakeDisk, engine: MemoryEngine): Core {
-  const ran = () => Promise.resolve({ isOk: true, output: '', lastLines: [] });
-  vi.spyOn(docker, 'compose').mockImplementation(ran);
+/** Each call of Compose succeeds, and does nothing. */
+export function fakeCompose(): void {
+  vi.spyOn(docker, 'compose').mockResolvedValue({ isOk: true, output: '', lastLines: [] });
   vi.spyOn(docker, 'requireCompose').mockResolvedValue();
-  return { ...core, jobs: allowCopies(disk, engine, core.jobs) };
 }
 
 /** Lets the fake disk have directories. Returns jobs of which that of a removal deletes them. */
@@ -43,7 +43,10 @@ export function allowCopies(disk: FakeDisk, engine: MemoryEngine, jobs: Core['jo
   const isDirectory = (file: string) => below(file).length > 0 && !isOfProject(file);
   disk.kindOf = (_ctx, file) =>
     Promise.resolve(disk.files.has(file) ? 'file' : isDirectory(file) ? 'directory' : 'missing');
-  disk.place = (_ctx, { items, realPath }) => {
+  disk.place = (ctx, tree, ifPresent) => {
+    const { items, realPath } = tree;
+    if (items[0]?.entry.type !== 'directory')
+      return FakeDisk.prototype.place.call(disk, ctx, tree, ifPresent);
     for (const { content, entry } of items.filter((item) => item.entry.type === 'file'))
       disk.files.set(realPath + entry.name.replace(/^[^/]+/, ''), content.toString());
     return Promise.resolve({ outcome: 'placed', written: items.length, deleted: 0 });

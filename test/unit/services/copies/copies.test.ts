@@ -1,7 +1,7 @@
 /** Makes and removes copies with the real command. campaign/copies runs them with the real Compose. */
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type FailPoint, hookFailPoints } from '../../../../src/lib/fail-points.js';
-import { Leases } from '../../../../src/services/copies/leases.js';
+import { LEASE_MS, Leases } from '../../../../src/services/copies/leases.js';
 import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -139,4 +139,15 @@ it('lets one command at a time update a project', () => {
   leases.end('first');
   leases.renew('second', 'shop');
   expect(leases.leftMs('second')).toBeGreaterThan(0);
+});
+
+it('ends a lease of the plugin neither by time nor by the renewal at its start', () => {
+  const leases = new Leases();
+  leases.hold('rehearsal');
+  leases.renew('rehearsal');
+  leases.renew('command');
+  const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 3_600_000);
+  const left = [leases.leftMs('rehearsal'), leases.leftMs('command')];
+  later.mockRestore();
+  expect(left).toEqual([LEASE_MS, 0]);
 });

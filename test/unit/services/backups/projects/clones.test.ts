@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { composeUp, protectShop } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import { fakeCompose } from '../../../../fakes/services/copies/copy-plugins.js';
 
 async function start(): Promise<{ cluster: BackupPlugins; id: string }> {
   const cluster = await BackupPlugins.start();
@@ -33,4 +34,18 @@ it('asks before it starts containers that this host no longer has', async () => 
     /come from its backup[^]*nothing was started/,
   );
   expect(await cluster.openebs('volume ls -q')).toBe('db\n');
+});
+
+it('restores into a directory of the pool, which goes with the copy', async () => {
+  const { cluster } = await start();
+  fakeCompose();
+  const { files } = cluster.disks.one;
+  const before = [...files.keys()];
+  await cluster.openebs('project clone shop --as old --repo main');
+  const restored = [...cluster.restic.directories.keys()].filter((one) => one.includes('/copy-'));
+  expect(restored).toEqual([expect.stringMatching(/\/pools\/default\/copy-\w{8}\/data-0$/)]);
+  expect(files.get('/srv/old/compose.yaml')).toContain(`source: ${restored[0]!}\n`);
+  expect(await cluster.openebs('volume ls -q')).toBe('db\n');
+  await cluster.openebs('project rm old');
+  expect([...files.keys()]).toEqual(before);
 });
