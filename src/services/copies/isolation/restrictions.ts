@@ -13,8 +13,8 @@ import { asList, asObject, asText, type JsonObject, only } from '../../../lib/js
 /** They change only the container itself. Docker gives most of them by default. */
 const HARMLESS_CAPABILITY =
   /^(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|IPC_LOCK|KILL|MKNOD|NET_BIND_SERVICE|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT|SYS_NICE)$/i;
-/** They allow packets with any address, also that of the host. A copy runs without them. */
-const NETWORK_CAPABILITY = /^(CAP_)?(NET_ADMIN|NET_RAW)$/i;
+/** They allow packets with any address, or set the clock of the host. A copy runs without them. */
+const DROPPED_CAPABILITY = /^(CAP_)?(NET_ADMIN|NET_RAW|SYS_TIME)$/i;
 
 /** No value of these opens the host to the container. */
 const KEPT_AS_THEY_ARE = [
@@ -74,7 +74,7 @@ const DEFAULT_PATHS = {
 export function blockerOf(spec: ContainerSpec): string | null {
   const host = spec.HostConfig ?? {};
   const capability = textsOf(host['CapAdd']).find(
-    (name) => !HARMLESS_CAPABILITY.test(name) && !NETWORK_CAPABILITY.test(name),
+    (name) => !HARMLESS_CAPABILITY.test(name) && !DROPPED_CAPABILITY.test(name),
   );
   const devices = [...(host.Devices ?? []), ...(host.DeviceRequests ?? [])];
   if (host['Privileged'] === true) return 'it is privileged';

@@ -152,6 +152,7 @@ it.each<object>([
   { networks: { proxy: { ipv4_address: '172.20.0.5' } }, logging: { driver: 'gelf' } },
   { network_mode: 'bridge', ipc: 'host', uts: 'host', userns_mode: 'host', cgroup_parent: '/' },
   { cap_add: ['NET_ADMIN'], security_opt: ['apparmor=unconfined'], device_cgroup_rules: ['b *:* rwm'] },
+  { cap_add: ['SYS_TIME', 'CAP_SYS_TIME'] },
   { build: '.', develop: { watch: [] }, an_option_of_next_year: true },
 ])('drops %j', async (settings) => {
   expect((await copyOf({ web: settings })).file).toEqual((await copyOf({ web: {} })).file);
