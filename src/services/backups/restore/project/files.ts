@@ -13,6 +13,9 @@ import { overrideText } from '../../../../docker/compose-override.js';
 import type { RestoredProject } from '../restore-requests.js';
 import type { AgreedFile } from './request.js';
 
+/** Unlike an override file, Compose reads it only if a command names it. */
+export const RESTORED_FILE = 'compose.restored.yaml';
+
 type Copy = NonNullable<RestoredProject['files'][number]['copy']>;
 
 /**
@@ -58,7 +61,7 @@ export function withRestoredVolumes(project: RestoredProject): RestoredProject {
   const first = files.find((file) => file.path === source.files[0])?.copy;
   if (mounted.length === 0 || !first) return project;
   const isDefault = source.files.length === 1 && hasDefaultName(source);
-  const file = isDefault ? defaultOverrideOf(source) : path.join(source.directory, 'compose.restored.yaml');
+  const file = isDefault ? defaultOverrideOf(source) : path.join(source.directory, RESTORED_FILE);
   const comment = [
     '# Written by "docker openebs backup restore". Without it, Compose would give these services empty volumes.',
   ];

@@ -158,7 +158,10 @@ describe('a small file', () => {
     const unnamedVolumes = [
       { volume: 'rows', mounts: [{ service: 'db', target: '/rows', isReadOnly: false }] },
     ];
-    const start = await restore({ ...projectIn('shop', [`shop/${first}`]), unnamedVolumes });
+    const project = { ...projectIn('shop', [`shop/${first}`]), unnamedVolumes };
+    const { notes } = await planProjectFiles(project, NO_CHOICES);
+    expect(notes.some((note) => note.includes(`without ${added}`))).toBe(command.includes(added));
+    const start = await restore(project);
     expect(start).toBe(`cd ${at('shop')} && ${command}`);
     expect(read(`shop/${first}`)).toBe('saved');
     expect(parse(read(`shop/${added}`))).toMatchObject({
