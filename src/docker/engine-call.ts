@@ -208,6 +208,8 @@ function inVersionOf(call: Dialed, versions: ApiVersions): Dialed {
 
 /** Requests that every engine answers without a version. */
 const WITHOUT_VERSION = ['/_ping', '/version'];
+/** The engine runs programs to name its versions, and no upgrade of it is quicker than this. */
+const VERSIONS_MS = 2000;
 
 /**
  * Connects dockerode with the engine at a socket, or with the one that an agent reaches. Its requests name a
@@ -234,12 +236,15 @@ export function openEngine(target: string | EngineAgent): Docker {
     return json === undefined ? text : json;
   };
   let versions: ApiVersions | undefined;
+  let askedAt = 0;
   const send = async (call: Dialed): Promise<unknown> => {
     if (WITHOUT_VERSION.includes(call.path)) return exchange(call);
     const signal = call.abortSignal ?? timeLimitSignal(CALL_TIMEOUT_MS);
     // An engine that was upgraded still speaks the version that was its newest.
-    if (call.isNewest === true || versions === undefined)
+    if (versions === undefined || (call.isNewest === true && performance.now() - askedAt > VERSIONS_MS)) {
+      askedAt = performance.now();
       versions = asObject(await request(docker, '/version', signal));
+    }
     try {
       return await exchange(inVersionOf(call, versions));
     } catch (reason) {
