@@ -14,6 +14,8 @@ import { stub } from '../support/stub.js';
 export interface FakeContainer {
   readonly name: string;
   volumes: readonly string[];
+  /** The sources of its bind mounts. */
+  binds?: readonly string[];
   policy: string;
   hostConfig: HostConfig;
   /** The container that `hostConfig` names. */
@@ -139,6 +141,9 @@ export class StartingEngine {
   }
 }
 
-function mountsOf({ volumes }: FakeContainer): object[] {
-  return volumes.map((Name) => ({ Name, Driver: 'openebs:latest' }));
+function mountsOf({ binds = [], volumes }: FakeContainer): object[] {
+  return [
+    ...volumes.map((Name) => ({ Name, Driver: 'openebs:latest' })),
+    ...binds.map((Source) => ({ Type: 'bind', Source })),
+  ];
 }

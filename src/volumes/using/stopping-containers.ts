@@ -5,6 +5,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { StreamItem } from '../../docker/docker-event.js';
 import type { Engine } from '../../docker/engine.js';
+import type { Container } from '../../docker/shapes.js';
 
 /** HUP, USR1 and USR2 ask a program to reload, not to stop. */
 const RELOAD_SIGNALS = new Set(['1', '10', '12']);
@@ -31,6 +32,12 @@ export class StoppingContainers {
     if (action === 'die' || action === 'destroy') this.#signaledAt.delete(actorId);
     if (action === 'kill' && !RELOAD_SIGNALS.has(attributes['signal'] ?? ''))
       this.#signaledAt.set(actorId, performance.now());
+  }
+
+  /** True if the container has got a stop signal, and may still end because of it. */
+  has({ Config, Id }: Container): boolean {
+    const sinceMs = performance.now() - (this.#signaledAt.get(Id) ?? -Infinity);
+    return sinceMs <= Math.max(STOP_MS, 2000 * (Config.StopTimeout ?? 0));
   }
 
   /**

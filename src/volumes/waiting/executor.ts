@@ -20,7 +20,7 @@ import { isStoredOn } from '../records/volume.js';
 import type { Evidence, ObservedContainer } from './evidence.js';
 import { confirmationOf, planContainers, type Step } from './plan.js';
 
-interface Deps extends Pick<VolumeDeps, 'node' | 'engine' | 'records' | 'background'> {
+interface Deps extends Pick<VolumeDeps, 'node' | 'engine' | 'records' | 'stopping' | 'background'> {
   readonly evidence: () => Evidence;
   /** Starts containers of a project that the boot has held. It rejects if another attempt may help. */
   readonly startHeld: (ctx: Ctx, containers: readonly SavedContainer[]) => Promise<void>;
@@ -134,12 +134,20 @@ export class Executor {
 
   /** A restart takes the network from the containers that share it, so they restart too. */
   async #restart(ctx: Ctx, { cause, container }: Step): Promise<void> {
-    const { engine } = this.#deps;
+    const { engine, stopping } = this.#deps;
     const now = await engine.inspect(ctx, 'containers', container.id);
     // The engine would also start a container that somebody has stopped meanwhile.
     if (now?.State.Running !== true || now.State.Pid !== container.inspected?.State.Pid) return;
+    if (stopping.has(now)) throw new AppError('unavailable', `container ${container.name} is stopping`);
     const owner = runningContainerOf(now);
     for (const { id, name } of [owner, ...(await engine.followersOf(ctx, [owner]))]) {
+      // As in the plan, only a restart policy lets a dead device run a command again.
+      if (
+        container.deadDevice &&
+        id !== owner.id &&
+        (await engine.containerState(ctx, id))?.hasRestartPolicy === false
+      )
+        continue;
       ctx.log.info({ container: name, cause }, 'restarting a container, so that it gets its volumes');
       await engine.restartContainer(ctx, id).catch((err: unknown) => {
         if (ctx.signal.aborted || isTemporary(err)) throw err;

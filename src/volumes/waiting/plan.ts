@@ -48,8 +48,7 @@ function stepOf(container: ObservedContainer, evidence: Evidence, dependants: st
   const start = repeatedStart(container, ofNeeded.length > 0, evidence) ?? missedStart(container, evidence);
   if (!start) return null;
   const blockers = [
-    ...pluginVolumeNames(container, evidence).flatMap((one) => volumeBlocker(one, container, evidence) ?? []),
-    ...pathsOf(container, evidence).flatMap((path) => (path.isMounted ? [] : waitsForPath(path))),
+    ...dataBlockers(container, evidence),
     ...ofNeeded.map(dependencyBlocker),
     ...needed.filter(({ state }) => state === 'starting').map(waitsFor),
     ...refusalBlockers(container, evidence),
@@ -150,6 +149,13 @@ function hasWaited({ id, dependencies }: ObservedContainer, { containers, failed
   return failedStarts.has(id) && dependencies.every(isUp);
 }
 
+function dataBlockers(container: ObservedContainer, evidence: Evidence): Blocker[] {
+  return [
+    ...pluginVolumeNames(container, evidence).flatMap((one) => volumeBlocker(one, container, evidence) ?? []),
+    ...pathsOf(container, evidence).flatMap((path) => (path.isMounted ? [] : waitsForPath(path))),
+  ];
+}
+
 function refusalBlockers({ id }: ObservedContainer, { failedStarts }: Evidence): Blocker[] {
   const isRefused = failedStarts.get(id)?.end === 'refused';
   return isRefused ? [{ action: 'report', cause: 'its volume was in use at its last start' }] : [];
@@ -185,9 +191,7 @@ function stepForDeadDevice(container: ObservedContainer, evidence: Evidence): St
   if (!deadDevice) return null;
   const cause = describeDeath(deadDevice);
   const attempts = [`${id} after a device has died at ${String(deadDevice.notedAtMs)}`];
-  const blockers = pluginVolumeNames(container, evidence).flatMap(
-    (name) => volumeBlocker(name, container, evidence) ?? [],
-  );
+  const blockers = dataBlockers(container, evidence);
   const needsUser =
     !hasRestartPolicy ||
     !mayRestart(container, attempts, evidence) ||

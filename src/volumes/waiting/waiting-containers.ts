@@ -27,7 +27,9 @@ import { describeDeath, pathsOf, planContainers, type Step } from './plan.js';
 import { findBrokenContainers } from './running.js';
 
 interface Deps
-  extends HoldsDeps, Pick<VolumeDeps, 'node' | 'duplicate' | 'isBeingTakenDown' | 'records' | 'liveness'> {
+  extends
+    HoldsDeps,
+    Pick<VolumeDeps, 'node' | 'duplicate' | 'isBeingTakenDown' | 'records' | 'liveness' | 'stopping'> {
   readonly converger: Converger;
   readonly work: VolumeWork;
 }

@@ -195,6 +195,39 @@ describe('a container whose volume of another host has come back broken', () => 
     expect(restarts()).toEqual([]);
   });
 
+  it('is not restarted while somebody stops it, but later if it ignores the signal', async () => {
+    const attributes = { signal: '15' };
+    const event = { type: 'container', action: 'kill', actorId: 'app', attributes };
+    plugin.upkeep.onEvent({ kind: 'event', event: { ...event, scope: 'local', timeNano: '0' } });
+    isOtherDown = false;
+    await check();
+    expect(restarts()).toEqual([]);
+    await check();
+    expect(restarts()).toEqual(['restart app']);
+  });
+
+  it('is restarted with the containers in its network, but a job among them does not run twice', async () => {
+    const inNetwork = { status: 'running', hostConfig: { NetworkMode: 'container:app' } } as const;
+    engine.create('proxy', inNetwork);
+    engine.create('migration', { ...inNetwork, policy: 'no' });
+    isOtherDown = false;
+    await check();
+    expect(restarts()).toEqual(['restart app', 'restart proxy']);
+  });
+
+  it('is not restarted onto the guard of a path', async () => {
+    const path = { volume: 'files', id: 'files', project: 'shop', path: '/srv/files', named: '/srv/files' };
+    const observation = vi.spyOn(plugin.waiting.holds, 'observePaths');
+    observation.mockResolvedValue([{ ...path, isMounted: false, isAwaited: true, mounts: 0 }]);
+    engine.get('app').binds = [path.path];
+    isOtherDown = false;
+    await check();
+    expect(restarts()).toEqual([]);
+    observation.mockResolvedValue([{ ...path, isMounted: true, isAwaited: true, mounts: 1 }]);
+    await check();
+    expect(restarts()).toEqual(['restart app']);
+  });
+
   it.each<[string, () => unknown]>([
     ['it has no restart policy', () => (engine.get('app').policy = 'no')],
     ['Docker would remove it', () => (engine.get('app').hostConfig = { AutoRemove: true })],
