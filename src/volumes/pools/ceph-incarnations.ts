@@ -26,8 +26,8 @@ export class CephIncarnations {
   readonly #life: Ctx;
   readonly #deps: CephIncarnationsDeps;
   readonly #checks = new SharedCalls<void>();
-  /** By pool: the incarnation with which the last check has succeeded. */
-  readonly #confirmed = new Map<string, number>();
+  /** By pool: the `#situation` in which the last check has succeeded. */
+  readonly #confirmed = new Map<string, string>();
 
   /** @param life until its signal aborts, this host marks the pools after each recovery */
   constructor(life: Ctx, deps: CephIncarnationsDeps) {
@@ -62,7 +62,13 @@ export class CephIncarnations {
   #needsCheck(pool: string): boolean {
     const { liveness, records } = this.#deps;
     const isHostMissing = records.nodes().some((node) => liveness.unavailableMs(node) !== 0);
-    return isHostMissing || this.#confirmed.get(pool) !== records.incarnation();
+    return isHostMissing || this.#confirmed.get(pool) !== this.#situation();
+  }
+
+  /** A host that a user has removed is not missing any more, but it may have recovered the cluster. */
+  #situation(): string {
+    const { records } = this.#deps;
+    return [records.incarnation(), ...records.nodes().toSorted()].join(' ');
   }
 
   async #awaitCheck(ctx: Ctx, pool: string): Promise<void> {
@@ -77,12 +83,13 @@ export class CephIncarnations {
     const { ceph, records } = this.#deps;
     const [pool, cluster, incarnation] = [ceph.find(name), records.clusterId(), records.incarnation()];
     if (pool === undefined || cluster === null) return Promise.resolve();
-    return this.#checks.run(`${name} ${String(incarnation)}`, async () => {
+    const situation = this.#situation();
+    return this.#checks.run(`${name} ${situation}`, async () => {
       this.#confirmed.delete(name);
       const mark = new Ownership(ceph, pool);
       const marked = await mark.rejectIfSuperseded(this.#life, cluster, incarnation);
       if (marked < incarnation) await mark.writeIncarnation(this.#life, cluster, incarnation);
-      this.#confirmed.set(name, incarnation);
+      this.#confirmed.set(name, situation);
     });
   }
 }

@@ -28,6 +28,7 @@ function startHost(incarnation: number, cluster = 'ours') {
   });
   const listeners: ((changed: string[]) => void)[] = [];
   const state = { incarnation, isOtherAlive: true, reachesCeph: true, calls: 0, fences: 0 };
+  const nodes = ['this', 'other'];
   const run: Ceph['run'] = (...call) => {
     state.calls++;
     return state.reachesCeph ? rados.run(...call) : Promise.reject(new AppError('unavailable', 'no answer'));
@@ -35,7 +36,7 @@ function startHost(incarnation: number, cluster = 'ours') {
   const records = stub<VolumeRecords>({
     clusterId: () => cluster,
     incarnation: () => state.incarnation,
-    nodes: () => ['this', 'other'],
+    nodes: () => nodes,
     cephPools: stub({ all: () => [stub({ name: CEPH_POOL.name })] }),
     cache: stub({ synced: Promise.resolve(), onChange: (one) => void listeners.push(one as never) }),
   });
@@ -46,6 +47,7 @@ function startHost(incarnation: number, cluster = 'ours') {
   ).guard({ fence: () => Promise.resolve(state.fences++) } as unknown as Required<Access>);
   return {
     state,
+    removeOther: () => nodes.pop(),
     fence: () => access.fence(ctx, stub<DeviceSpec>({ pool: CEPH_POOL.name })),
     follow(later: number) {
       state.incarnation = later;
@@ -82,6 +84,15 @@ it('a host that was only cut off asks Ceph again when the other one is missing, 
   startHost(1);
   await untilMarked(1);
   cutOff.state.isOtherAlive = false;
+  await expect(cutOff.fence()).rejects.toThrow(REFUSAL);
+});
+
+it('a host that was only cut off asks Ceph again after its user has removed the other one', async () => {
+  const cutOff = startHost(0);
+  await cutOff.fence();
+  startHost(1);
+  await untilMarked(1);
+  cutOff.removeOther();
   await expect(cutOff.fence()).rejects.toThrow(REFUSAL);
 });
 
