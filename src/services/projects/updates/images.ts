@@ -16,6 +16,7 @@ import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { imagesUsedBy, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
+import { settleAll } from '../../../lib/concurrently.js';
 import { SharedCalls } from '../../../lib/shared-calls.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
@@ -108,6 +109,12 @@ export class UpdateImages {
     this.checkLater(project);
   }
 
+  /** Call it when any container has ended. `docker stop $(docker ps -q)` also stops the pins. */
+  noteEnd(container: string): void {
+    const project = projectOfPin(container);
+    if (container.startsWith(PREFIX) && this.#tagged.has(project)) this.check(project);
+  }
+
   /**
    * Call it after a pull that may have taken the tags of these images. An updater can remove them within a
    * second, so this does not wait for the queue.
@@ -152,7 +159,9 @@ export class UpdateImages {
     const ofStopping = () => (definition ? [...this.#stopping.values()].flat() : []);
     const earlier = ofStopping();
     const wanted = definition ? await this.#findEndangered(ctx, definition) : [];
-    await Promise.all(wanted.map((image) => this.#pin(ctx, project, image)));
+    // A pin that cannot start must not keep the outdated ones, and their images, for ever.
+    const pinning = settleAll(wanted.map((image) => this.#pin(ctx, project, image)));
+    await pinning.catch(() => undefined);
     const isWanted = (name: string) =>
       [...earlier, ...ofStopping()].includes(name) ||
       [...wanted, ...(this.#replaced.get(project)?.keys() ?? [])].some(
@@ -164,6 +173,7 @@ export class UpdateImages {
     for (const name of others) await removePin(ctx, deps, name);
     if (needsTags || others.length > 0) await releaseImages(ctx, deps, project);
     this.#tagged.set(project, images);
+    await pinning;
   }
 
   /** Returns the IDs of the images that need a pin. */

@@ -169,6 +169,7 @@ export class Updates {
 
   #onContainerEvent(event: DockerEvent): void {
     const { action, actorId, attributes } = event;
+    if (action === 'die') this.#images.noteEnd(attributes['name'] ?? '');
     const name = attributes[PROJECT_LABEL] ?? '';
     const watched = this.#watched.get(name);
     if (watched === undefined) return;

@@ -1,7 +1,8 @@
 /** How long the snapshots of updates and their images stay. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { AppError } from '../../../../../src/errors.js';
+import { UpdateImages } from '../../../../../src/services/projects/updates/images.js';
 import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
@@ -181,6 +182,31 @@ describe('the former image', () => {
     for (const name of [...shop.engine.containers.keys()]) shop.engine.containers.delete(name);
     shop.engine.pruneAll();
     expect([built, first].map((id) => shop.engine.images.has(id))).toEqual([true, false]);
+  });
+
+  it('gets its pin back after a user has stopped that', async () => {
+    const { first, ofDb, shop } = await open();
+    const second = shop.pull(web.image, 'second');
+    await shop.composeUp();
+    await expectKept(shop, [first], [ofDb, first, second]);
+    const [name = ''] = shop.engine.pins.keys();
+    shop.engine.pins.delete(name);
+    // A check that is left from the update would bring it back too.
+    const check = vi.spyOn(UpdateImages.prototype, 'check');
+    shop.report({ type: 'container', action: 'die', actorId: 'pin', attributes: { name } });
+    expect(check).toHaveBeenCalledWith('shop');
+    await expectKept(shop, [first], [ofDb, first, second]);
+  });
+
+  it('loses its pin with the next update, also if the pin of another image cannot start', async () => {
+    const { first, ofDb, shop } = await open();
+    const second = shop.pull(web.image, 'second');
+    await shop.composeUp();
+    await expectKept(shop, [first], [ofDb, first, second]);
+    vi.spyOn(shop.engine, 'startPin').mockRejectedValue(new AppError('internal', 'duplicate mount point'));
+    const third = shop.pull(web.image, 'third');
+    await shop.composeUp();
+    await expectKept(shop, [], [ofDb, first, second, third]);
   });
 
   it('loses its pin with the next update, and its tag with its snapshot', async () => {
