@@ -36,8 +36,8 @@ export interface ClusterExtension {
   carriedKinds?(node: string): readonly CarriedKind[];
   /** Returns why this host may leave its cluster only by force, with the remedy. Null if it may leave. */
   leaveBlocker?(ctx: Ctx, state: State, node: string): Promise<string | null>;
-  /** Without it, `cluster down --purge` deletes the `files` of the service. */
-  readonly keepsFiles?: boolean;
+  /** `cluster down --purge` deletes the `files` of the service, but none with these names, at any depth. */
+  readonly keptNames?: readonly string[];
   /** Deletes its data on this host for `cluster down --purge`, when no role runs any more. Idempotent. */
   purge?(ctx: Ctx, state: State, paths: HostPaths): Promise<void>;
   /** Changes to shared state that this host makes before it leaves its cluster. They must be idempotent. */

@@ -3,14 +3,15 @@
  * running plugin writes the decision to one file and restarts. The next start carries it out before anything
  * else uses the old etcd. All steps can run again, so after a crash the next start begins with the first one.
  */
-import { readdir, rm, rmdir } from 'node:fs/promises';
+import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { poolMarker } from '../dataplane/pools/file/layout.js';
 import type { Engine } from '../docker/engine.js';
-import { childOf, removeDurably } from '../lib/files.js';
+import { childOf, removeDurably, unlessMissing } from '../lib/files.js';
 import { Format } from '../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import { failPoint } from '../lib/fail-points.js';
@@ -196,15 +197,27 @@ export function ownFiles(paths: HostPaths): string[] {
 
 /** Keeps pools that still contain files: these files belong to no volume of the cluster. */
 async function removeState(paths: HostPaths, services: readonly ServiceFiles[]): Promise<void> {
-  const ofServices = services
-    .filter(({ cluster }) => cluster?.keepsFiles !== true)
-    .flatMap(({ files = [] }) => files.map((name) => childOf(paths.state, name)));
+  for (const { cluster, files = [] } of services)
+    for (const name of files)
+      await removeExcept(paths.view(childOf(paths.state, name)), cluster?.keptNames ?? []);
   const ofVolumes = [paths.poolIds, paths.poolDisks, paths.poolClaims, paths.populating, paths.operations];
-  const all = [...[...ofServices, ...ofVolumes].map(paths.view), ...ownFiles(paths)];
+  const all = [...ofVolumes.map(paths.view), ...ownFiles(paths)];
   for (const one of all) await rm(one, { recursive: true, force: true });
   for (const pool of await readdir(paths.view(paths.pools)).catch(() => [])) {
     await rm(paths.view(poolMarker(paths, pool))).catch(() => undefined);
     await rmdir(paths.view(paths.pool(pool))).catch(() => undefined);
   }
   await rmdir(paths.view(paths.pools)).catch(() => undefined);
+}
+
+/** Returns true if the file is gone. A directory stays if it has something with a kept name. */
+async function removeExcept(file: string, keptNames: readonly string[]): Promise<boolean> {
+  if (keptNames.includes(basename(file))) return false;
+  const mayHaveKept = keptNames.length > 0 && (await unlessMissing(lstat(file)))?.isDirectory() === true;
+  const areGone: boolean[] = [];
+  for (const name of mayHaveKept ? await readdir(file) : [])
+    areGone.push(await removeExcept(join(file, name), keptNames));
+  if (areGone.includes(false)) return false;
+  await rm(file, { recursive: true, force: true });
+  return true;
 }

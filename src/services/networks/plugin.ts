@@ -34,7 +34,7 @@ export const plugin: ServicePlugin<null> = {
   status,
   files: [HOST_FILE],
   // After a purge, the host needs its file to leave the Swarm.
-  cluster: { cachedRecords: { [NETWORKS_KEY]: networksRecord.format }, keepsFiles: true },
+  cluster: { cachedRecords: { [NETWORKS_KEY]: networksRecord.format }, keptNames: [HOST_FILE] },
   start(ctx, core, apiOf) {
     const { clusterId, config, engine, link, paths } = core;
     const ofPins = { cluster: clusterId, engine, paths };

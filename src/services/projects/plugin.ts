@@ -28,7 +28,7 @@ import { Protections } from './protection/protections.js';
 import { ProjectReports } from './reports.js';
 import { ProjectSnapshotSchedules } from './snapshots/schedules.js';
 import { ProjectTracker } from './tracker.js';
-import { ProjectStore } from './store.js';
+import { ORIGINALS, ProjectStore } from './store.js';
 import type { ProjectDeps } from './deps.js';
 import { ProjectMoves } from './move/project-moves.js';
 import { ProjectService } from './snapshots/project-service.js';
@@ -49,7 +49,8 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
   status,
   files: [PROJECTS_DIRECTORY],
   volumes: { checkRemoval: rejectIfOfOtherHost },
-  cluster: clusterExtension,
+  // After a purge, an original is the only copy of its data, and only this list says where it is hidden.
+  cluster: { ...clusterExtension, keptNames: [ORIGINALS] },
   metrics: [projectMetrics],
   start(ctx, core, apiOf) {
     const { jobs, link, paths, records, userDisk } = core;

@@ -17,7 +17,7 @@ const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
 const DEFINITION = 'definition.json';
 const STATE = 'state.json';
-const ORIGINALS = 'originals.json';
+export const ORIGINALS = 'originals.json';
 const MOVE = 'move.json';
 
 /** The snapshots of one project. */

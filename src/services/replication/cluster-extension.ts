@@ -2,7 +2,7 @@ import type { ClusterExtension } from '../../cluster/extension.js';
 import type { State } from '../../cluster/state/state.js';
 import type { Ctx } from '../../context.js';
 import { eraseCopy } from './member/disk.js';
-import { readMemberFile } from './member/member-file.js';
+import { MEMBER_DIRECTORY, readMemberFile } from './member/member-file.js';
 import { isOfNode, POOL_KEY, type PoolRecord, poolRecord } from './record.js';
 
 export const clusterExtension: ClusterExtension = {
@@ -13,7 +13,7 @@ export const clusterExtension: ClusterExtension = {
     return `it has a copy of pool ${record.name}. "docker openebs cluster leave" moves that to the other hosts first`;
   },
   // A copy of any other pool stays, like all data without a record.
-  keepsFiles: true,
+  keptNames: [MEMBER_DIRECTORY],
   async purge(ctx, state, paths) {
     const [record, member] = [await readRecord(ctx, state), await readMemberFile(paths).catch(() => null)];
     if (member !== null && member.pool.fsid === record?.fsid) await eraseCopy(ctx, paths, member);

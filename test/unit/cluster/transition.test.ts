@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { keys } from '../../../src/cluster/state/keys.js';
 import { readCachedEntries, seedCache } from '../../../src/cluster/state/record-cache.js';
@@ -39,13 +39,17 @@ it.each([
 
 const services = await loadPlugins();
 
-it("a purge deletes the files of the services, but not a copy of a pool, the note of a Swarm, or a user's file", async () => {
+it("a purge deletes the files of the services, but not a copy of a pool, the note of a Swarm, the list of originals, or a user's file", async () => {
   const paths = makePaths();
   const state = paths.view(paths.state);
   const names = [...services.flatMap(({ files = [] }) => files), 'operations', 'pool-claims', 'of-a-user'];
   for (const name of names) {
     mkdirSync(join(state, name), { recursive: true });
     writeFileSync(join(state, name, 'file'), '');
+  }
+  for (const file of ['shop/originals.json', 'shop/state.json', 'blog/state.json']) {
+    mkdirSync(dirname(join(state, 'projects', file)), { recursive: true });
+    writeFileSync(join(state, 'projects', file), '');
   }
   await decideTransition(paths, { kind: 'teardown', cluster: 'ours', id: 'last', purge: true });
   const life = new AbortController();
@@ -62,6 +66,9 @@ it("a purge deletes the files of the services, but not a copy of a pool, the not
     },
   });
   await expect(applyTransition({ ...ctx, signal: life.signal }, parts)).rejects.toThrow('SIGTERM');
-  const kept = ['networks.json', 'of-a-user', 'replicated'].filter((name) => names.includes(name));
+  const kept = ['networks.json', 'of-a-user', 'projects', 'replicated'].filter((name) =>
+    names.includes(name),
+  );
   expect(readdirSync(state).sort()).toEqual(kept);
+  expect(readdirSync(join(state, 'projects'), { recursive: true })).toEqual(['shop', 'shop/originals.json']);
 });
