@@ -29,6 +29,7 @@ export class Losses {
   readonly #project: Owner | undefined;
   readonly #earlier: readonly Backup[];
   readonly #emptied: ReadonlySet<Backup>;
+  readonly #runsWithFiles: ReadonlySet<string>;
 
   /**
    * @param project null if the run saves no files of a project
@@ -42,6 +43,7 @@ export class Losses {
     const isAllowed = run.operation.parameters.allowsMissingFiles === true;
     this.#earlier = isAllowed ? [] : all.filter((one) => one.run !== run.id);
     this.#emptied = emptiedAmong(all);
+    this.#runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map((one) => one.run));
   }
 
   /** Returns the last backup of a place that has its files, unless the user has released it. */
@@ -49,8 +51,10 @@ export class Losses {
     const { deps } = this.#run;
     const owner = this.#project ?? deps.projects.owners().find((one) => volumesOf(one).includes(place.name));
     const relevant = this.#earlierOf(place).filter(({ time }) => !isRolledBack(time, owner?.rolledBack));
-    const index = relevant.findLastIndex((one) => !this.#emptied.has(one));
-    return isReleased(deps, owner, place, relevant[index + 1]) ? undefined : relevant[index];
+    let former: Backup | undefined;
+    for (const one of relevant) if (!this.#isEmptied(one, former)) former = one;
+    const firstEmptied = former && relevant[relevant.indexOf(former) + 1];
+    return isReleased(deps, owner, place, firstEmptied) ? undefined : former;
   }
 
   /** Tells the user and `status` about the losses among the backups of the run, and returns these backups. */
@@ -90,6 +94,13 @@ export class Losses {
       const isKnown = drops.some((one) => one.name === name && one.isLarge);
       return { ...now, drops: isKnown ? drops : [...drops.filter((one) => one.name !== name), drop] };
     });
+  }
+
+  /** If the run of a project was cut short, no tag names its losses. */
+  #isEmptied(backup: Backup, former: Backup | undefined): boolean {
+    if (this.#emptied.has(backup)) return true;
+    const isCutShort = backup.health !== undefined && !this.#runsWithFiles.has(backup.run);
+    return isCutShort && former !== undefined && hasLostFiles(dataBytesOf(former), backup);
   }
 
   #earlierOf(place: PlaceKey): Backup[] {

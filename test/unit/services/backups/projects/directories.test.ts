@@ -309,6 +309,24 @@ it('reports a directory that a run by hand finds empty, and restores its files u
   expect(restoreOf(cluster)).toEqual({ times: Array(3).fill('21T01'), notes: [] });
 });
 
+it('notices an emptied directory although the first run after the loss was cut short', async () => {
+  const cluster = await start({});
+  cluster.restic.directories.set(LIBRARY, { '/content': 'x'.repeat(10_000) });
+  await backUpAt(cluster, '01');
+  cluster.restic.directories.set(LIBRARY, { '/.marker': '1' });
+  let uploads = 0;
+  // The third one has the files of the project, which would name the loss.
+  cluster.restic.before = (method) => {
+    if (method === 'backup' && ++uploads === 3) throw new RepositoryError('full', 'it is full');
+  };
+  await expect(backUpAt(cluster, '02')).rejects.toThrow('it is full');
+  expect((await backUpAt(cluster, '03')).notes).toEqual([expect.stringContaining('has shrunk')]);
+  expect(restoreOf(cluster).times).toEqual(['03T01', '01T01', '03T01']);
+  await cluster.making('one').service.releaseDirectories(ctx, 'shop', false);
+  expect((await backUpAt(cluster, '04')).notes).toEqual([]);
+  expect(restoreOf(cluster).times).toEqual(Array(3).fill('04T01'));
+});
+
 it('keeps the last backup before a disk went missing, until the user releases it', async () => {
   const cluster = await start({ backup: 'daily:1' });
   cluster.restic.directories.set(LIBRARY, { '/content': PHOTOS });
