@@ -86,12 +86,12 @@ export async function searchOtherRepositories(
   return found;
 }
 
-/** Returns the runs that have begun during a complete one of their kind in `own`, or right after it. */
+/** Returns the runs that overlap a complete one of their kind in `own`, or have begun right after it. */
 function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<Backup> {
   const complete = runsOf(own).flatMap((run) => {
     const files = run.find(({ isOfFailedRun, isOneOfSeveral }) => isOneOfSeveral && !isOfFailedRun);
     // The files have the time at which their run has begun.
-    return files ? { files, endMs: Math.max(...run.map(({ time }) => Date.parse(time))) } : [];
+    return files ? { files, endMs: endMsOf(run) } : [];
   });
   const isOfRound = (run: readonly Backup[]) =>
     complete.some(({ endMs, files }) => {
@@ -100,7 +100,11 @@ function findSameRound(others: readonly Backup[], own: readonly Backup[]): Set<B
         project === files.name &&
         kind === files.kind &&
         (type !== 'project' || rolledBack === files.rolledBack);
-      return begunMs >= Date.parse(files.time) && begunMs < endMs + ROUND_MS && run.every(isSame);
+      return endMsOf(run) >= Date.parse(files.time) && begunMs < endMs + ROUND_MS && run.every(isSame);
     });
   return new Set(runsOf(others).filter(isOfRound).flat());
+}
+
+function endMsOf(run: readonly Backup[]): number {
+  return Math.max(...run.map(({ time }) => Date.parse(time)));
 }

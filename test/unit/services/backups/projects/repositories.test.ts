@@ -213,6 +213,25 @@ describe.each(ORDERS)('while %s hangs', (hanging, other) => {
   });
 });
 
+it('restores from the first one although the second has begun the round earlier, and ended it later', async () => {
+  const hosts = await start();
+  hosts.passHours(1);
+  const [uploading, end] = [Promise.withResolvers<undefined>(), hangIn(hosts, 's3', 'backup')];
+  const backUp = hosts.restic.backup.bind(hosts.restic);
+  hosts.restic.backup = (...all) => {
+    uploading.resolve(undefined);
+    return backUp(...all);
+  };
+  const slow = hosts.openebs('backup create --project shop --repo s3');
+  await uploading.promise;
+  hosts.passHours(0.01);
+  await hosts.openebs('backup create --project shop --repo main');
+  hosts.passHours(0.1);
+  end();
+  await slow;
+  expect(await hosts.openebs('backup restore --project shop --dry-run')).toContain('To take that: --repo s3');
+});
+
 it('begins the second repository while `project protect` waits for the first', async () => {
   const hosts = await startUnprotected();
   const end = hangIn(hosts, 'main', 'backup');
