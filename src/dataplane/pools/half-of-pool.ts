@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { formatSize } from '../../lib/size.js';
 import { isAborted, sleep } from '../../lib/sleep.js';
-import { shortfallOf } from './pool-space.js';
+import { type PoolDisk, shortfallOf } from './pool-space.js';
 import type { Pool } from './pool.js';
 
 export interface TemporarySpace {
@@ -20,7 +20,8 @@ const WATCH_MS = 250;
 
 /**
  * Runs `work`, which may use half of the pool's free space above the reserve. Aborts it if less than the
- * other half is left, whoever used the space: the estimate may be too low, and containers keep writing.
+ * other half is left, whoever used the space: the estimate may be too low, and containers keep writing. So it
+ * does for the inodes, which empty files use up without taking space.
  * @throws `no_space`
  */
 export async function takingHalfOfPool(
@@ -28,8 +29,11 @@ export async function takingHalfOfPool(
   { pool, host, bytes, rule }: TemporarySpace,
   work: (ctx: Ctx) => Promise<void>,
 ): Promise<void> {
-  const spareBytes = async () => -shortfallOf(await pool.disk());
-  const halfBytes = Math.floor((await spareBytes()) / 2);
+  const before = await pool.disk();
+  const halfBytes = Math.floor(-shortfallOf(before) / 2);
+  // A growing image gets more inodes as it grows.
+  const halfFiles = before.growthBytes === undefined ? (before.freeFiles ?? 0) / 2 : 0;
+  const isShort = (now: PoolDisk) => -shortfallOf(now) < halfBytes || (now.freeFiles ?? Infinity) < halfFiles;
   const cause = `pool ${pool.name} on host ${host} has too little free space for a temporary copy`;
   if (bytes > halfBytes)
     throw new AppError('no_space', `${cause}${bytes > 0 ? ` of ${formatSize(bytes)}` : ''}: ${rule}`);
@@ -37,7 +41,7 @@ export async function takingHalfOfPool(
   const watch = async () => {
     while (!isAborted(end.signal)) {
       // A pool that does not answer makes the work fail by itself.
-      if ((await spareBytes().catch(() => halfBytes)) < halfBytes) shortage.abort();
+      if (isShort(await pool.disk().catch(() => before))) shortage.abort();
       await sleep(WATCH_MS, end.signal);
     }
   };
