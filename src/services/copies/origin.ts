@@ -7,6 +7,7 @@ import { AppError } from '../../errors.js';
 import type { FileRights } from '../../lib/files.js';
 import type { JsonObject } from '../../lib/json.js';
 import { isWithin } from '../../lib/paths.js';
+import { limited } from '../../dataplane/user-files/saved-files.js';
 import { treeOfFile } from '../../dataplane/user-files/trees.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { type Deployment, type Place, rejectChangedPaths, type SavedVolume } from '../projects/front.js';
@@ -135,26 +136,32 @@ export function treesOfFiles(files: readonly SavedFile[]): Map<string, readonly 
   const saved = files
     .filter(({ copy }) => copy !== null)
     .map((file) => ({ ...file, path: path.resolve('/', file.path) }));
+  const directories = new Map(
+    saved.flatMap(({ copy, path: file }) => (copy ? [[path.dirname(file), limited(copy.directory)]] : [])),
+  );
   const sources = new Set(saved.flatMap(({ mount, path: file }) => [file, mount ?? file]));
   return new Map(
     Array.from(sources, (source) => {
       const items = saved
         .filter((file) => isWithin(file.path, source))
-        .flatMap((file) => itemsOf(file, source));
+        .flatMap((file) => itemsOf(file, source, directories));
       return [source, [...new Map(items.map((item) => [item.entry.name, item])).values()]];
     }),
   );
 }
 
-/** Returns a file with the directories from `top` down to it. */
-function itemsOf(file: SavedFile, top: string): TarItem[] {
-  const { items, parent } = treeOfFile(file);
+/**
+ * Returns a file with the directories from `top` down to it.
+ * @param directories the rights of those that have a file. Any other one must let everybody pass
+ */
+function itemsOf(file: SavedFile, top: string, directories: ReadonlyMap<string, FileRights>): TarItem[] {
   const names = path.relative(path.dirname(top), file.path).split('/');
-  return items.flatMap(({ content, entry }) =>
+  return treeOfFile(file).items.flatMap(({ content, entry }) =>
     names.map((_, index) => {
       const name = names.slice(0, index + 1).join('/');
       if (index === names.length - 1) return { content, entry: { ...entry, name } };
-      return { content: Buffer.alloc(0), entry: { ...entry, ...parent, name, type: 'directory' } };
+      const rights = directories.get(path.join(path.dirname(top), name)) ?? { uid: 0, gid: 0, mode: 0o755 };
+      return { content: Buffer.alloc(0), entry: { ...entry, ...rights, name, type: 'directory' } };
     }),
   );
 }
