@@ -47,9 +47,9 @@ export interface Blocked {
 const OTHER_FILES = 'mounts';
 /** Compose would read a file with such a name, or the copy needs that name itself. */
 const RESERVED = /^((docker-)?compose\.|\.env$|\.openebs|mounts$)/;
-/** These describe the host, and have no sockets. */
+/** These describe the host, and have no sockets. `/dev/null` is the usual way to hide a file of an image. */
 const SYSTEM_FILES =
-  /^\/(etc\/(localtime|timezone|TZ|passwd|group|hostname|machine-id|os-release|ssl\/certs)|usr\/share\/(zoneinfo|fonts|ca-certificates))(\/|$)/;
+  /^\/(dev\/null|etc\/(localtime|timezone|TZ|passwd|group|hostname|machine-id|os-release|ssl\/certs)|usr\/share\/(zoneinfo|fonts|ca-certificates))(\/|$)/;
 /** A copy must not have these, and most programs run without them. Docker brings the first ones itself. */
 const DISPENSABLE =
   /^\/(etc\/(hosts|resolv\.conf|nsswitch\.conf)|dev\/(u?random|zero|log)|(var\/)?run\/(dbus|udev)|(usr\/)?lib\/modules)$/;

@@ -207,6 +207,16 @@ describe('a project of this host', () => {
     expect(remarks).toContain('not started: monitor, because it mounts / of its host');
   });
 
+  it('starts a service that hides a file behind /dev/null', async () => {
+    const { cluster, started } = await start();
+    cluster.disk.files.set('/dev/null', '');
+    const specs = { web: { HostConfig: { Binds: ['/dev/null:/etc/nginx/conf.d/default.conf'] } } };
+    cluster.defineProject(specs);
+    await cluster.backUpProject(specs);
+    expect((await cluster.ended(await cluster.beginRehearsal())).state).toBe('succeeded');
+    expect(started.map(mountsOf)).toMatchObject([[{ source: '/dev/null', isReadOnly: true }]]);
+  });
+
   it('fails if no service can run, or if one does not come up', async () => {
     const { cluster } = await start();
     await cluster.backUpProject({ web: {} });
