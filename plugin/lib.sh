@@ -212,7 +212,7 @@ ceph_reference() {
         plugin/build/ceph.sh $(cd "$top" && find plugin/roles -type f ! -name README.md))"
 }
 
-# compress: like gzip. FAST_GZIP=1, which the tests set, takes a third of the time for a file that is a tenth larger.
+# compress: like gzip. FAST_GZIP=1, which the tests and `make up` set, takes a third of the time for a file that is a tenth larger.
 compress() { if [ -n "${FAST_GZIP:-}" ]; then gzip -n -1; else gzip -n -6; fi; }
 
 # is_compressed FILE: fails if the file is missing, or if FAST_GZIP made it and is not set now. Byte 8 of gzip's header is 4 then.

@@ -101,7 +101,7 @@ check_kernel
 ensure_engine
 step 'Build'
 ! wants_ceph || "$top/plugin/build/ceph.sh"
-"$top/plugin/release/pack.sh"
+FAST_GZIP=1 "$top/plugin/release/pack.sh"
 step 'Install'
 install_plugin
 make_demo_image

@@ -14,7 +14,7 @@ name=openebs-$version-linux-$architecture
 release=$build/release
 folder=$release/$name
 hash=$(hash_text "$(cat "$build/packed.hash" "$build/registrator.hash" "$build/cli/docker-openebs-static.hash")" \
-    "$(wc -c <"$build/registrator.tar.gz")" "$(cat "$build/packed/ceph-image.json" 2>/dev/null)" "${REGISTRY:-} ${REPOSITORY:-}" "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release)")
+    "$(wc -c <"$build/registrator.tar.gz") $(cat "$build/packed/manifest.json")" "$(cat "$build/packed/ceph-image.json" 2>/dev/null)" "${REGISTRY:-} ${REPOSITORY:-}" "$(hash_of README.md CHANGELOG.md LICENSE docs plugin/release)")
 
 make_folder() {
     rm -rf "$release" "$release.hash"

@@ -13,11 +13,14 @@ describe_ceph_client() {
     sed "s/^{/{\"file\":\"$ceph_file\",/" "$build/ceph/image.json" >"$packed/ceph-image.json"
 }
 
+# The other file is the small configuration.
+layer_file() { find "$packed" -name 'sha256-*' -size +1M; }
+
 if [ $# = 0 ]; then
     lock_build
     "$top/plugin/build/plugin.sh"
     hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/release/pack.sh)")
-    if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ]; then describe_ceph_client; exit 0; fi
+    if [ "$(cat "$packed.hash" 2>/dev/null)" = "$hash" ] && is_compressed "$(layer_file)"; then describe_ceph_client; exit 0; fi
     say "plugin: packing $shown_build/packed"
 fi
 rm -rf "$packed" "$packed.hash" "$packed.new"
@@ -33,7 +36,7 @@ keep() {
 
 tar_of "$folder/rootfs" >layer.tar
 diff_id=$(sha256sum layer.tar | cut -c1-64)
-gzip -n <layer.tar >layer.tar.gz
+compress <layer.tar >layer.tar.gz
 rm layer.tar
 layer=$(keep layer.tar.gz)
 node -e '
