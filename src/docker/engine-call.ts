@@ -185,7 +185,7 @@ export async function readUpTo(stream: AsyncIterable<Buffer>, maxBytes: number):
 }
 
 /**
- * dockerode formats its agent for each request, even if it logs nothing. Formatting all connections was slow.
+ * dockerode formats its agent for each request, even if it logs nothing. Formatting all connections is slow.
  */
 export class EngineAgent extends Agent {
   [inspect.custom](): string {

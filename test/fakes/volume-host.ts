@@ -227,7 +227,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     },
   };
 
-  /** Each write of a record saves the cache. With a real file, that took half of the time of many tests. */
+  /** Each write of a record saves the cache. With a real file, that takes half of a test's time. */
   const cacheFiles: CacheFiles = {
     load: () =>
       Promise.resolve({ stored: host.savedCache, state: host.savedCache ? 'ok' : 'missing', reason: '' }),
