@@ -17,7 +17,7 @@ up: ## install missing packages, build and install the plugin, and demonstrate i
 down: ## remove the plugin, its containers and the demonstration of `make up`; PURGE=1 also removes volumes and data
 	@plugin/dev/down.sh
 
-test: ## install missing packages, build and run the main tests (9 minutes on two cores, 15 to 21 on slow ones); ONLY=WORD runs the test files with that word in their names
+test: ## install missing packages, build and run the main tests (about 12 minutes on two cores); ONLY=WORD runs the test files with that word in their names
 	@ONLY='$(ONLY)' plugin/dev/test.sh
 
 hosts: ## start three hosts with the plugin that form a cluster, to try things on

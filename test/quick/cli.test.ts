@@ -58,7 +58,7 @@ test('the dashboard listens on 127.0.0.1, and shows the volumes only to the owne
   await dashboard.stop();
 });
 
-test('docker lists the command and shows its help', async () => {
+furtherTest('docker lists the command and shows its help', async () => {
   expect(await host.shellOk('docker --help')).toMatch(/openebs\*? +Manage volumes, snapshots and backups/);
   const help = await runOk('--help');
   for (const command of ['status', 'snapshot rollback', 'doctor', 'completion'])
@@ -68,7 +68,7 @@ test('docker lists the command and shows its help', async () => {
   expect(await host.shellOk('docker -H unix:///run/docker.sock openebs volume ls -q')).toBe('db\nweb');
 });
 
-test('a misspelled command exits with 2 and suggests the right one', async () => {
+furtherTest('a misspelled command exits with 2 and suggests the right one', async () => {
   expect(await openebs('volume lss')).toMatchObject({
     code: 2,
     stdout: '',
@@ -95,7 +95,7 @@ test('volume ls lists and filters volumes, and volume inspect shows one', async 
   expect(absent).toMatchObject({ code: 1, stderr: 'there is no volume "dbb"; did you mean db?\n' });
 });
 
-test('host ls marks this host, and host inspect shows it', async () => {
+furtherTest('host ls marks this host, and host inspect shows it', async () => {
   const self = await host.ok('info', '--format', '{{.ID}}');
   expect(await runOk('host ls')).toMatch(/\ncli \* +alive +127\.0\.0\.1 +\d+\./);
   expect(await json('host inspect cli')).toMatchObject([{ id: self, self: true, state: 'alive' }]);
@@ -118,14 +118,14 @@ test('events filters by type, action and object', async () => {
   expect(await openebs('events --since tomorrow')).toMatchObject({ code: 2 });
 });
 
-test('version shows the same version and commit for the command and the plugin', async () => {
+furtherTest('version shows the same version and commit for the command and the plugin', async () => {
   const commit = existsSync('.git') ? '[0-9a-f]{8}(-dirty)?' : '\\w+';
   expect(await runOk('version')).toMatch(
     new RegExp(`^docker openebs +(\\d+\\.\\d+\\.\\d+ \\(commit ${commit}\\))\nplugin +\\1 on host `),
   );
 });
 
-test("docker's own completion and the script for bash complete names of volumes", async () => {
+furtherTest("docker's own completion and the script for bash complete names of volumes", async () => {
   expect(await runOk('__complete volume inspect d')).toBe('db\n:4\n');
   const script = await runOk('completion bash');
   const typed = `COMP_WORDS=(docker openebs volume inspect w); COMP_CWORD=4; __docker_openebs; echo "\${COMPREPLY[*]}"`;

@@ -89,7 +89,7 @@ test('a volume grows under its container on another host, and does not shrink', 
   await b.ok('rm', '-f', 'grows');
 });
 
-test('a volume moves to another host with its snapshot, and its container runs again', async () => {
+furtherTest('a volume moves to another host with its snapshot, and its container runs again', async () => {
   await createVolume(a, 'moving', { size: '32M' });
   await startIdle(b, 'moves', 'moving', '--stop-timeout', '0');
   await runOk(c, 'snapshot create moving first --yes');
@@ -400,15 +400,16 @@ losingHost('the project of the host without power runs on its standby, and Traef
   );
 });
 
-losingHost(
-  'a volume of a container on a host without power can be removed only after that host has left the cluster',
-  async () => {
-    const remedy = /belongs to user on host two: .*"(docker openebs host rm two)"/;
-    const { stderr } = await a.docker('volume', 'rm', 'db');
-    expect(stderr).toMatch(remedy);
-    // Created after the host had lost its power, so no container there can have it.
-    await a.ok('volume', 'rm', 'later');
-    await runOk(a, remedy.exec(stderr)![1]!.replace('docker openebs ', ''));
-    await a.ok('volume', 'rm', 'db');
-  },
-);
+if (isExhaustive)
+  losingHost(
+    'a volume of a container on a host without power can be removed only after that host has left the cluster',
+    async () => {
+      const remedy = /belongs to user on host two: .*"(docker openebs host rm two)"/;
+      const { stderr } = await a.docker('volume', 'rm', 'db');
+      expect(stderr).toMatch(remedy);
+      // Created after the host had lost its power, so no container there can have it.
+      await a.ok('volume', 'rm', 'later');
+      await runOk(a, remedy.exec(stderr)![1]!.replace('docker openebs ', ''));
+      await a.ok('volume', 'rm', 'db');
+    },
+  );

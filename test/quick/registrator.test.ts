@@ -55,35 +55,38 @@ test('the plugin registers volumes, and services while their container runs', as
   await waitFor('the service is removed', async () => (await services()).length === 0);
 });
 
-test('a container that runs for a moment leaves its events in the journal, and no registration', async () => {
-  const health = async () => JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
-  // It starts in the background.
-  await waitFor(
-    'the registrator is ready',
-    async () => (await health()).observed?.registrator?.ready === true,
-  );
-  const names = ['brief-1', 'brief-2', 'brief-3'];
-  for (const name of names)
-    await host.ok(
-      ...['run', '--rm', '--name', name, '-p', '18081:80', '-e', 'SERVICE_NAME=brief'],
-      'lab',
-      'sleep',
-      '0.1',
+furtherTest(
+  'a container that runs for a moment leaves its events in the journal, and no registration',
+  async () => {
+    const health = async () => JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
+    // It starts in the background.
+    await waitFor(
+      'the registrator is ready',
+      async () => (await health()).observed?.registrator?.ready === true,
     );
-  const actions = ['create', 'start', 'die', 'destroy'];
-  await waitFor('the journal has all events', async () => {
-    const path = `/v1/events?type=container&action=${actions.join(',')}`;
-    const { events } = JSON.parse(await askAdmin(host, path)) as Pick<EventsMessage, 'events'>;
-    const found = new Set(events.map(({ action, attributes }) => `${attributes['name'] ?? ''} ${action}`));
-    return names.every((name) => actions.every((action) => found.has(`${name} ${action}`)));
-  });
-  await waitFor(
-    'no service remains',
-    async () => (await recordsOf(host, '/openebs/services/brief/')).length === 0,
-  );
-  const { healthy, problems } = await health();
-  expect({ healthy, problems }).toEqual({ healthy: true, problems: {} });
-});
+    const names = ['brief-1', 'brief-2', 'brief-3'];
+    for (const name of names)
+      await host.ok(
+        ...['run', '--rm', '--name', name, '-p', '18081:80', '-e', 'SERVICE_NAME=brief'],
+        'lab',
+        'sleep',
+        '0.1',
+      );
+    const actions = ['create', 'start', 'die', 'destroy'];
+    await waitFor('the journal has all events', async () => {
+      const path = `/v1/events?type=container&action=${actions.join(',')}`;
+      const { events } = JSON.parse(await askAdmin(host, path)) as Pick<EventsMessage, 'events'>;
+      const found = new Set(events.map(({ action, attributes }) => `${attributes['name'] ?? ''} ${action}`));
+      return names.every((name) => actions.every((action) => found.has(`${name} ${action}`)));
+    });
+    await waitFor(
+      'no service remains',
+      async () => (await recordsOf(host, '/openebs/services/brief/')).length === 0,
+    );
+    const { healthy, problems } = await health();
+    expect({ healthy, problems }).toEqual({ healthy: true, problems: {} });
+  },
+);
 
 furtherTest('the stand-alone image registers services in an existing etcd', async () => {
   const url = 'http://127.0.0.1:2379';

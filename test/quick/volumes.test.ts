@@ -121,7 +121,7 @@ volumes:
       uid: 1234
 `;
 
-test('a compose project has its data again after down and up', async () => {
+furtherTest('a compose project has its data again after down and up', async () => {
   const dir = mkdtempSync(join(tmpdir(), 'compose-'));
   onTestFinished(() => {
     rmSync(dir, { recursive: true, force: true });
