@@ -1,6 +1,7 @@
 /**
  * Lets applications write again after a full disk. If another program fills it faster than the balloons
- * follow, the kernel can make a volume read-only. Only a new mount ends that, so its containers must restart.
+ * follow, or an image fills up while the plugin is disabled, the kernel can make a volume read-only. Only a
+ * new mount ends that, so its containers must restart.
  *
  * A volume that has failed for any other reason is left to its user: its disk may be dying, and a check of
  * the file system would write to it.
@@ -47,6 +48,8 @@ export class Remounts {
   readonly #deps: RemountDeps;
   /** Volume ID -> when its pool was last seen full, by the monotonic clock. */
   readonly #suspects = new Map<string, number>();
+  /** By the monotonic clock, which begins with the process. */
+  #checkedAtMs = 0;
 
   constructor(deps: RemountDeps) {
     this.#deps = deps;
@@ -65,11 +68,13 @@ export class Remounts {
   /** Reads only memory, unless a pool was full. One full disk causes at most one restart for each volume. */
   async check(ctx: Ctx): Promise<void> {
     const { counts, fileSystems, node, operations, paths, records } = this.#deps;
+    const recentMs = performance.now() - this.#checkedAtMs + CHECK_MS;
+    this.#checkedAtMs = performance.now();
     for (const [id, fullAtMs] of this.#suspects)
       if (counts.total(id) === 0 || performance.now() - fullAtMs > SUSPECT_MS) this.#suspects.delete(id);
     for (const volume of records.volumes().filter(({ id }) => counts.total(id) > 0)) {
       const { id, name } = volume;
-      if (this.#isPoolFull(volume)) this.#suspects.set(id, performance.now());
+      if (this.#isPoolFull(volume, recentMs)) this.#suspects.set(id, performance.now());
       else if (this.#suspects.has(id) && (await fileSystems.observe(paths.mountpoint(id)))?.readOnly) {
         const request = { subject: name, volumes: [name], node, parameters: {} };
         await operations.begin(ctx, remountKind(this.#deps), request);
@@ -82,11 +87,11 @@ export class Remounts {
     }
   }
 
-  #isPoolFull(volume: VolumeRecord): boolean {
+  #isPoolFull(volume: VolumeRecord, recentMs: number): boolean {
     const { balloons, node, records, use } = this.#deps;
     const { node: host, pool } = activeReplica(volume);
     // A pull that fails frees its space at once, which the regular measurement would miss.
-    if (host === node && balloons.wasFullWithin(pool, 2 * CHECK_MS)) return true;
+    if (host === node && balloons.wasFullWithin(pool, recentMs)) return true;
     const pools = host === node ? use.pools() : records.nodeRecords().find(({ id }) => id === host)?.pools;
     const space = pools?.[pool];
     return space !== undefined && isShortOfSpace(space);

@@ -176,7 +176,13 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const recountClaims = (pool: string): Promise<void> => plane.pools.of(pool).recountClaims();
   // The pools begin to grow before the volumes have their pauses and balloons.
   let later: Pick<VolumeDeps, 'balloons' | 'pauses'> | null = null;
+  const built = Promise.withResolvers<Balloons>();
   const growth = new PoolGrowth({
+    onFull(pool) {
+      void built.promise.then((balloons) => {
+        balloons.noteFull(pool);
+      });
+    },
     paths,
     mounts,
     managed,
@@ -190,6 +196,7 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   const deps = collectDeps(ctx, parts, plane, helpers);
   later = deps;
+  built.resolve(deps.balloons);
   const { ceph, pools } = plane;
   const { use } = helpers;
   const connected = connectVolumes(deps);

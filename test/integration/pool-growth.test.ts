@@ -30,7 +30,9 @@ function followDuringCapture(size: string) {
   const capture = Promise.withResolvers<undefined>();
   const wait = vi.fn(() => capture.promise);
   const grow = vi.fn(() => Promise.resolve());
+  const onFull = vi.fn();
   new PoolGrowth({
+    onFull,
     paths: stub({ view: (path: string) => path, pool: () => pool }),
     mounts: stub({ sources: () => [source], sourceOf: () => source, isAvailable: () => true }),
     managed: stub({ grow }),
@@ -38,19 +40,21 @@ function followDuringCapture(size: string) {
     adjustBalloons: () => Promise.resolve(),
     awaitUrgentPauses: wait,
   }).follow({ ...ctx, signal: life.signal });
-  return { capture, grow, wait };
+  return { capture, grow, onFull, wait };
 }
 
 it('a pool that has room grows only after the capture of an update', async () => {
-  const { capture, grow, wait } = followDuringCapture('4G');
+  const { capture, grow, onFull, wait } = followDuringCapture('4G');
   await untilTrue(() => wait.mock.calls.length > 0);
   expect(grow).not.toHaveBeenCalled();
+  expect(onFull).not.toHaveBeenCalled();
   capture.resolve(undefined);
   await untilTrue(() => grow.mock.calls.length > 0);
 });
 
 it('a pool that is about to be full grows during a capture', async () => {
-  const { grow, wait } = followDuringCapture('1G');
+  const { grow, onFull, wait } = followDuringCapture('1G');
   await untilTrue(() => grow.mock.calls.length > 0);
   expect(wait).not.toHaveBeenCalled();
+  expect(onFull).toHaveBeenCalledWith('instant');
 });

@@ -10,7 +10,12 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { ManagedPools } from '../../dataplane/pools/file/disks/managed-pools.js';
 import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
 import { diskOf } from '../../dataplane/pools/file/pool-directory.js';
-import { MIN_READY_BYTES, type PoolDisk, withoutGrowth } from '../../dataplane/pools/pool-space.js';
+import {
+  isNearlyFull,
+  MIN_READY_BYTES,
+  type PoolDisk,
+  withoutGrowth,
+} from '../../dataplane/pools/pool-space.js';
 import { hasCode } from '../../errors.js';
 import { sleepToNextTick } from '../../lib/sleep.js';
 import { RecentWrites } from '../space/recent-writes.js';
@@ -25,6 +30,8 @@ export interface PoolGrowthDeps {
   readonly recountClaims: (pool: string) => Promise<void>;
   /** Lets the volumes of a pool promise no more than it has now. */
   readonly adjustBalloons: (ctx: Ctx, pool: string) => Promise<void>;
+  /** Is called when an image has fallen behind its writers, as while the plugin was disabled. */
+  readonly onFull: (pool: string) => void;
   /** Resolves when no update waits for its snapshot. */
   readonly awaitUrgentPauses: () => Promise<void>;
 }
@@ -93,9 +100,10 @@ export class PoolGrowth {
 
   /** Returns the pause until the next check. */
   async #check(ctx: Ctx, pool: string): Promise<number> {
-    const { awaitUrgentPauses, mounts, paths, recountClaims } = this.#deps;
+    const { awaitUrgentPauses, mounts, onFull, paths, recountClaims } = this.#deps;
     if (!mounts.isAvailable(pool)) return PAUSE_MS.idle;
     const disk = await diskOf(paths, pool);
+    if (isNearlyFull(withoutGrowth(disk))) onFull(pool);
     const recentBytes = this.#writes.note(pool, disk.sizeBytes - unwrittenBytes(disk));
     if (nextGrowth(disk, { recentBytes }) > 0) {
       // Waiting and counting take time, which an image that has fallen behind does not have.

@@ -262,6 +262,10 @@ export class Balloons {
     setTimeout(() => void forget().catch(() => false), CHANGED_MS).unref();
   }
 
+  noteFull(pool: string): void {
+    this.#fullAtMs.set(pool, performance.now());
+  }
+
   wasFullWithin(pool: string, ms: number): boolean {
     return performance.now() - (this.#fullAtMs.get(pool) ?? -Infinity) < ms;
   }
@@ -297,7 +301,7 @@ export class Balloons {
       // Skips a missing pool: the Status of its volumes reports it.
       const disk = await this.#disks.findDisk(pool);
       if (disk) disks.set(disk.id, { ...disk, pool });
-      if (disk && isNearlyFull(disk)) this.#fullAtMs.set(pool, performance.now());
+      if (disk && isNearlyFull(disk)) this.noteFull(pool);
     }
     // A disk that returns needs a new plan, which also counts its claims.
     for (const id of this.#plans.keys()) if (!disks.has(id)) this.#plans.delete(id);

@@ -4,7 +4,7 @@ import type { PoolView } from '../../../src/volumes/pools/pool-service.js';
 import { Application, applicationHost, idleService } from '../../support/applications.js';
 import { openebsOk, rowsIn } from '../../support/cli.js';
 import { arm, startCrashHost } from '../../support/crash.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { fillDisk, GIB, measureImage, STATE } from '../../support/instant-pool.js';
 import { repository } from '../../support/lab-seed.js';
 import type { LabHost } from '../../support/lab.js';
@@ -80,3 +80,27 @@ test('protect goes on in the default pool if the disk is too small, or if the cr
   await shop.run(`docker compose down; ${repository}/plugin/release/uninstall.sh --purge --unprotect`);
   expect(await shop.run(`cat data/rows; test ! -e ${STATE}`)).toBe('rows');
 });
+
+test('containers write again by themselves after the image has filled up while the plugin was disabled', async () => {
+  const host = await applicationHost('unattended');
+  const shop = await startShop(host);
+  await shop.run('docker openebs project protect --yes -o backup=none');
+  await host.ok('plugin', 'disable', '--force', 'openebs');
+  const filler = `${STATE}/pools/instant/filler`;
+  await host.shellOk(`for size in 256M 16M 1M 4k; do
+    while fallocate -o $(stat -c %s ${filler} 2>/dev/null || echo 0) -l $size ${filler}; do :; done; done`);
+  const fails = (script: string) =>
+    shop.inside('db', script).then(
+      () => false,
+      () => true,
+    );
+  await waitFor('the file system has failed', async () => {
+    await fails('mkdir /data/d$$; head -c 20M /dev/urandom >/data/d$$/file; sync');
+    return fails('echo more >/data/more');
+  });
+  await host.ok('plugin', 'enable', 'openebs');
+  const write = () => shop.inside('db', 'echo more >/data/more && sync /data/more && cat /data/rows');
+  expect(
+    await waitFor('it can write', write, { ignoreErrors: true, everyMs: 2000, timeoutMs: LONG_WAIT_MS }),
+  ).toBe('rows');
+}, 900_000);

@@ -1,11 +1,11 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { Remounts } from '../../../src/operations/remount.js';
 import { UndoCluster } from '../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { stub } from '../../support/stub.js';
 
 /** Runs a container whose volume the kernel has made read-only. */
-async function startFailedContainer() {
+async function startFailedContainer(fullAtMs = -Infinity) {
   const cluster = await UndoCluster.start();
   await cluster.create('one', 'db', 'data');
   await cluster.run('one', 'app', 'db');
@@ -15,7 +15,7 @@ async function startFailedContainer() {
   const remounts = new Remounts({
     ...one.deps,
     ...one,
-    balloons: stub({ wasFullWithin: () => false }),
+    balloons: stub({ wasFullWithin: (_pool, ms) => performance.now() - fullAtMs < ms }),
     use: stub({ pools: () => ({ default: pool }) }),
     fileSystems: stub({
       observe: () => Promise.resolve({ device: '', prepared: true, readOnly: isReadOnly }),
@@ -37,6 +37,17 @@ it('restarts the containers of a read-only volume once, when its full pool has s
   expect(await check()).toMatchObject([{ kind: 'remount', subject: 'db', state: 'succeeded' }]);
   expect([...cluster.hosts.one.engine.containers.values()]).toMatchObject([{ isRunning: true }]);
   expect(await check()).toHaveLength(1);
+});
+
+it('restarts them if the pool was full only at the start of the plugin, long before the first check', async () => {
+  const { check } = await startFailedContainer(0);
+  const now = performance.now.bind(performance);
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 60_000);
+  onTestFinished(() => {
+    clock.mockRestore();
+  });
+  expect(await check()).toEqual([]);
+  expect(await check()).toMatchObject([{ kind: 'remount', state: 'succeeded' }]);
 });
 
 it('leaves a volume alone that has failed while its pool had space', async () => {
