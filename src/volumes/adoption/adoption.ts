@@ -18,7 +18,7 @@ import { isStoredOn, parseVolumeName, replicaOf } from '../records/volume.js';
 import { isDuplicateNode, recordsChangedError, rejectIfDuplicateNode } from '../volume-errors.js';
 import { newRecordsOf, relocatedRecordsOf } from './adopted-records.js';
 import { encodeDescription } from './description.js';
-import { type Found, readPools } from './found.js';
+import { findReplica, type Found, readPools } from './found.js';
 import { type Explanation, explainBlocker } from './blockers.js';
 import { judgeFound, type Blocker, type Verdict } from './verdict.js';
 
@@ -133,7 +133,7 @@ export class Adoption {
     if (!isStoredOn(volume, node) && volume.lastUse?.node !== node) {
       await this.untilSearched(ctx);
       await this.#rejectIfUnsearched(ctx, name);
-    }
+    } else if ((await this.#unsearchedVolumes()).length > 0) await this.untilSearched(ctx);
     for (const found of this.#found) {
       if (found.volume.name !== name || records.hasRecordOf(found.volume.id)) continue;
       // Without a target, it has come with a disk, and no container here has used it.
@@ -147,11 +147,12 @@ export class Adoption {
   }
 
   /** Answers from memory. Null unless the last search has refused this data. */
-  explain({ pool, volumeId }: ReplicaKey): Explanation | null {
-    const found = this.#found.find(({ replica }) => replica.pool === pool && replica.volumeId === volumeId);
-    if (found?.blocker === undefined || found.blocker === 'recorded' || found.blocker === 'owned')
+  explain(replica: ReplicaKey): Explanation | null {
+    const found = findReplica(this.#found, replica);
+    const blocker = found?.blocker ?? found?.formerBlocker;
+    if (found === undefined || blocker === undefined || blocker === 'recorded' || blocker === 'owned')
       return null;
-    return this.#explain(found.blocker, found);
+    return this.#explain(blocker, found);
   }
 
   /**

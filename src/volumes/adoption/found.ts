@@ -11,6 +11,8 @@ export interface Found extends Description {
   readonly replica: ReplicaKey;
   /** Missing until shared state has answered. */
   blocker?: Blocker;
+  /** That of the reading before. `status` shows it until there is a new one. */
+  readonly formerBlocker?: Blocker | undefined;
 }
 
 interface Reading {
@@ -45,13 +47,18 @@ export async function readPools(
     .map((replica) =>
       readFound(pools.of(replica.pool), replica).catch((err: unknown) => fail(replica.pool, err)),
     );
-  const fresh = (await Promise.all(reading)).flat();
-  const isFresh = ({ pool, volumeId }: ReplicaKey) =>
-    fresh.some(({ replica }) => replica.pool === pool && replica.volumeId === volumeId);
+  const fresh = (await Promise.all(reading)).flat().map((found) => {
+    const former = findReplica(earlier, found.replica);
+    return { ...found, formerBlocker: former?.blocker ?? former?.formerBlocker };
+  });
   const kept = earlier.filter(
-    ({ replica }) => unread.has(replica.pool) && !isFresh(replica) && !isRecorded(replica),
+    ({ replica }) => unread.has(replica.pool) && !findReplica(fresh, replica) && !isRecorded(replica),
   );
   return { fresh, kept, unread };
+}
+
+export function findReplica(all: readonly Found[], { pool, volumeId }: ReplicaKey): Found | undefined {
+  return all.find(({ replica }) => replica.pool === pool && replica.volumeId === volumeId);
 }
 
 async function listDescribed(pool: Pool): Promise<ReplicaKey[]> {

@@ -77,6 +77,11 @@ async function start(machine: Machine, name: string) {
   machine.containers.set(name, id);
 }
 
+function stop(machine: Machine, name: string) {
+  machine.containers.delete(name);
+  return unlessRefused(machine.run(({ service }) => service.unmount(ctx, name, 'app')));
+}
+
 async function remove(machine: Machine, name: string, { volumes }: World) {
   const { id } = recordOf(machine, name)!;
   await unlessRefused(machine.run(({ service }) => service.remove(ctx, name)));
@@ -120,10 +125,7 @@ const actions: readonly Action[] = [
     what: 'stops',
     weight: 4,
     when: (one, name) => one.plugin !== null && one.containers.has(name),
-    run(one, name) {
-      one.containers.delete(name);
-      return unlessRefused(one.run(({ service }) => service.unmount(ctx, name, 'app')));
-    },
+    run: stop,
   },
   {
     what: 'removes',
@@ -293,6 +295,61 @@ it('a lost host keeps apart what the survivor has given up, also after the next 
     await expect(adopt()).rejects.toMatchObject({ code: 'not_found' });
     await start(one, 'old');
     expect(one.canWrite(world.volumes[0]!.id)).toBe(true);
+  } finally {
+    for (const machine of world.machines) await machine.close();
+  }
+});
+
+it('a container does not get a new volume of its own host instead of its old one, also right after a boot', async () => {
+  const [one, two] = await Machine.startTwo();
+  const world: World = { machines: [one, two], volumes: [] };
+  try {
+    await two.joinOther();
+    await create(one, 'db', world);
+    await two.copyRecords();
+    one.powerOff();
+    await two.recover();
+    await forgetNode(ctx, two.etcd.state, 'one', []);
+    await sleep(1);
+    await remove(two, 'db', world);
+    await powerOn(one, two.etcd);
+    await create(one, 'db', world);
+    one.powerOff();
+    await one.restart();
+    const mounting = one.run(({ service }) => service.mount(ctx, 'db', 'app'));
+    await expect(mounting).rejects.toThrow('is not the volume db that this host had before');
+
+    // The reason stays while the host reads its pools again.
+    const { adoption } = one.plugin!.deps;
+    await expect(one.run(() => adoption.adopt(ctx, 'v000000000'))).rejects.toThrow('no pool of this host');
+    const old = { pool: 'default', volumeId: world.volumes[0]!.id };
+    expect(adoption.explain(old)?.why).toContain('removed');
+  } finally {
+    for (const machine of world.machines) await machine.close();
+  }
+});
+
+it('a writer that is cut off loses its volume for good, also when the volume is free again', async () => {
+  const [one, two] = await Machine.startTwo();
+  const world: World = { machines: [one, two], volumes: [] };
+  try {
+    await two.joinOther();
+    await create(one, 'db', world);
+    await two.maintain();
+    const steps = [
+      () => start(two, 'db'),
+      () => setCutOff(two, true),
+      () => start(one, 'db'),
+      () => stop(one, 'db'),
+      () => setCutOff(two, false),
+      () => stop(two, 'db'),
+      () => start(two, 'db'),
+    ];
+    for (const step of steps) {
+      await step();
+      checkAlways(world);
+    }
+    expect(world.volumes[0]!.writers.map((writer) => writer.slice(0, 3))).toEqual(['two', 'one', 'two']);
   } finally {
     for (const machine of world.machines) await machine.close();
   }
