@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs missing Debian packages and npm packages. Never starts, stops or restarts a service.
-# usage: setup.sh npm | check | build | up | test | campaign | arm64
-# Each includes the packages of the ones before it, except that build and up need none of check. arm64 adds only an emulator to build.
+# usage: setup.sh npm | check | build | up | test | campaign | arm64 | systemd
+# Each includes the packages of the ones before it, except that build and up need none of check. arm64 and systemd add only an emulator to build.
 . "$(dirname "$0")/../lib.sh"
 
 kind=${1:-test}
@@ -90,6 +90,10 @@ want_campaign() {
 
 want_arm64() {
     want 'have qemu-system-aarch64' qemu-system-arm 'tests the plugin on an ARM64 kernel'
+}
+
+want_systemd() {
+    want 'have qemu-system-x86_64' qemu-system-x86 'tests the plugin on a machine with systemd'
 }
 
 # Debian starts a service when its package is installed, unless this file forbids it.
@@ -181,7 +185,8 @@ up) want_build; want_up ;;
 test) want_check; want_build; want_up; want_test ;;
 campaign) want_check; want_build; want_up; want_test; want_campaign ;;
 arm64) want_build; want_arm64 ;;
-*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | check | build | up | test | campaign | arm64' ;;
+systemd) want_build; want_systemd ;;
+*) die "setup.sh does not support '$kind'" 'usage: setup.sh npm | check | build | up | test | campaign | arm64 | systemd' ;;
 esac
 # Removes duplicates.
 # shellcheck disable=SC2086 # one word per package

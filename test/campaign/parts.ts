@@ -242,8 +242,21 @@ export const parts: readonly Part[] = [
   { name: 'live-restore', covers: [...onEngine], steps: [engine('26.1', '--live-restore')] },
   {
     name: 'arm64',
-    covers: ['plugin/build/', 'plugin/lib.sh', 'plugin/roles/', 'plugin/dev/arm64-folder.sh'],
+    covers: ['plugin/build/', 'plugin/lib.sh', 'plugin/roles/', 'plugin/dev/machine-folder.sh'],
     steps: [folder('arm64')],
+  },
+  {
+    name: 'systemd',
+    covers: [
+      ...onEngine,
+      'src/volumes/paths/',
+      'src/volumes/waiting/',
+      'src/cli/dashboard/service.ts',
+      'plugin/roles/',
+      'plugin/build/base/systemd-machine.sh',
+      'plugin/dev/machine-folder.sh',
+    ],
+    steps: [folder('systemd')],
   },
   {
     name: 'backups',

@@ -56,7 +56,7 @@ describe('a change calls for', () => {
   });
 
   it('the parts whose tests import a helper, also through other helpers', () => {
-    expect(namesFor('test/support/arm64-machine.ts')).toEqual(['arm64']);
+    expect(namesFor('test/support/qemu-machine.ts')).toEqual(['arm64', 'systemd']);
     expect(namesFor('test/support/lab-disk.ts')).toContain('sleep');
   });
 

@@ -3,12 +3,9 @@
  * system: pages of 16 KiB, and no cgroup for memory. Then the same disk boots with pages of 4 KiB, as most
  * servers have them.
  */
-import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { Arm64Machine, EMULATED_MS, LAB_HOST_ADDRESS } from '../../support/arm64-machine.js';
-import { execOk, waitFor } from '../../support/exec.js';
-import { registryName, repository, startRegistry, upload } from '../../support/lab-seed.js';
-import { type LabHost, startLabHost } from '../../support/lab.js';
+import { waitFor } from '../../support/exec.js';
+import { COUNTED_CLOCK, EMULATED_MS, type Model, QemuMachine } from '../../support/qemu-machine.js';
 
 const volumes = [
   { name: 'direct', options: '-o size=128M', access: 'direct' },
@@ -20,8 +17,7 @@ const volumes = [
 const WRITE = 'head -c 3000001 /dev/urandom | tee /data/file | sha256sum';
 const READ = 'sha256sum </data/file';
 
-let host: LabHost;
-let machine: Arm64Machine;
+let machine: QemuMachine;
 const checksums = new Map<string, string>();
 
 const runOn = (volume: string, script: string) =>
@@ -34,31 +30,30 @@ async function expectGoodHost(): Promise<void> {
   expect(await machine.run('docker openebs doctor')).toContain('linux on aarch64');
 }
 
+/** @param processor its name in QEMU */
+const model = (processor: string, pages: '4k' | '16k', ...kernelArgs: string[]): Model => ({
+  qemuArgs: ['-machine', 'virt', '-cpu', processor, ...COUNTED_CLOCK],
+  kernel: `vmlinuz-${pages}`,
+  initrd: `initrd-${pages}`,
+  kernelArgs: ['console=ttyAMA0', ...kernelArgs],
+});
+
 beforeAll(async () => {
-  const build = { env: { ARCH: 'arm64' }, timeoutMs: EMULATED_MS };
-  await execOk(join(repository, 'plugin/dev/setup.sh'), ['arm64'], build);
-  await execOk(join(repository, 'plugin/release/pack.sh'), [], build);
-  host = await startLabHost({ name: 'emulator', images: false });
-  await startRegistry(host, join(host.dir, 'registry'));
-  await upload(host, join(repository, process.arch === 'arm64' ? 'build' : 'build/arm64', 'packed'));
-  machine = await Arm64Machine.create(host);
+  machine = await QemuMachine.create('arm64');
 }, 2 * EMULATED_MS);
 
 afterEach(async ({ task }) => {
   if (task.result?.state === 'fail') console.log(await machine.log());
 });
 
-afterAll(() => host.close());
+afterAll(() => machine.close());
 
 describe('with pages of 16 KiB, and no cgroup for memory', { timeout: 2 * EMULATED_MS }, () => {
   test('docker plugin install gives the plugin and its command', async () => {
-    await machine.powerOn({ processor: 'cortex-a76', pages: '16k', kernelArgs: ['cgroup_disable=memory'] });
+    await machine.powerOn(model('cortex-a76', '16k', 'cgroup_disable=memory'));
     expect(await pageKib()).toBe('16');
     expect(await machine.run('cat /sys/fs/cgroup/cgroup.controllers')).not.toContain('memory');
-    await machine.run(`
-      mkdir -p /tmp/image/bin; cp /usr/bin/busybox /tmp/image/bin; /tmp/image/bin/busybox --install /tmp/image/bin
-      busybox tar -C /tmp/image -c . | docker import - busybox
-      docker plugin install --alias openebs --grant-all-permissions ${registryName.replace('127.0.0.1', LAB_HOST_ADDRESS)}`);
+    await machine.install();
     expect(await machine.run('docker openebs status')).toContain('All is well.');
   });
 
@@ -95,11 +90,11 @@ describe('with pages of 16 KiB, and no cgroup for memory', { timeout: 2 * EMULAT
 
 describe('after a reboot with pages of 4 KiB', { timeout: 2 * EMULATED_MS }, () => {
   test('the plugin starts', async () => {
-    await machine.powerOff();
-    await machine.powerOn({ processor: 'cortex-a72', pages: '4k' });
+    await machine.run('kill $(cat /run/docker.pid); while [ -e /run/docker.pid ]; do sleep 1; done; sync');
+    await machine.losePower();
+    await machine.powerOn(model('cortex-a72', '4k'));
     expect(await pageKib()).toBe('4');
-    const options = { ignoreErrors: true, everyMs: 10_000, timeoutMs: EMULATED_MS };
-    await waitFor('status reports no problem', () => machine.run('docker openebs status'), options);
+    await machine.repeat('docker openebs status');
   });
 
   test.for(volumes)('the volume has its data, and takes new data: $name', async ({ name }) => {
