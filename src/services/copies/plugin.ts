@@ -1,3 +1,4 @@
+import { rmdir } from 'node:fs/promises';
 import path from 'node:path';
 import { WorkQueue } from '../../lib/work-queue.js';
 import { projectsPlugin } from '../projects/front.js';
@@ -12,12 +13,21 @@ import { CopyStore } from './record.js';
 
 /** Has a file for each copy. */
 const COPIES_DIRECTORY = 'copies';
+const FILES = [COPIES_DIRECTORY, TRIALS];
 const [LEASES, BRIDGES] = ['leases', 'bridges'];
 /** Most programs that cannot use their data exit within this time. */
 const SETTLE_MS = 5000;
 
 export const plugin: ServicePlugin<CopiesApi> = {
-  files: [COPIES_DIRECTORY, TRIALS],
+  files: FILES,
+  // Only its own removal can delete a copy. Its containers may still run, its restored data is in a pool, and
+  // that of an earlier version has an immutable mountpoint. So a purge deletes these only if they are empty.
+  cluster: {
+    keptNames: FILES,
+    async purge(_ctx, _state, paths) {
+      for (const name of FILES) await rmdir(paths.view(path.join(paths.state, name))).catch(() => undefined);
+    },
+  },
   start(ctx, core, apiOf) {
     const { paths } = core;
     const store = new CopyStore(paths.view(path.join(paths.state, COPIES_DIRECTORY)));

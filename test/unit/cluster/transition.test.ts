@@ -39,7 +39,7 @@ it.each([
 
 const services = await loadPlugins();
 
-it("a purge deletes the files of the services, but not a copy of a pool, the note of a Swarm, the list of originals, or a user's file", async () => {
+it("a purge deletes the files of the services, but not a copy of a pool or a project, the note of a Swarm, the list of originals, or a user's file", async () => {
   const paths = makePaths();
   const state = paths.view(paths.state);
   const names = [...services.flatMap(({ files = [] }) => files), 'operations', 'pool-claims', 'of-a-user'];
@@ -66,7 +66,7 @@ it("a purge deletes the files of the services, but not a copy of a pool, the not
     },
   });
   await expect(applyTransition({ ...ctx, signal: life.signal }, parts)).rejects.toThrow('SIGTERM');
-  const kept = ['networks.json', 'of-a-user', 'projects', 'replicated'].filter((name) =>
+  const kept = ['copies', 'networks.json', 'of-a-user', 'projects', 'replicated', 'trials'].filter((name) =>
     names.includes(name),
   );
   expect(readdirSync(state).sort()).toEqual(kept);

@@ -1,11 +1,16 @@
 /** Makes and removes copies with the real command. campaign/copies runs them with the real Compose. */
+import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type FailPoint, hookFailPoints } from '../../../../src/lib/fail-points.js';
 import { LEASE_MS, Leases } from '../../../../src/services/copies/leases.js';
+import { plugin } from '../../../../src/services/copies/plugin.js';
 import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 async function start(): Promise<CopyPlugins> {
   const cluster = await CopyPlugins.start();
@@ -150,4 +155,19 @@ it('ends a lease of the plugin neither by time nor by the renewal at its start',
   const left = [leases.leftMs('rehearsal'), leases.leftMs('command')];
   later.mockRestore();
   expect(left).toEqual([LEASE_MS, 0]);
+});
+
+it('lets the purge of a cluster delete its directories only if they are empty', async () => {
+  const state = mkdtempSync(join(tmpdir(), 'copies-'));
+  onTestFinished(() => {
+    rmSync(state, { recursive: true });
+  });
+  for (const directory of ['copies', 'trials/old/restored'])
+    mkdirSync(join(state, directory), { recursive: true });
+  await plugin.cluster!.purge!(ctx, stub({}), stub({ state, view: (file: string) => file }));
+  expect(readdirSync(state, { recursive: true }).toSorted()).toEqual([
+    'trials',
+    'trials/old',
+    'trials/old/restored',
+  ]);
 });
