@@ -228,6 +228,7 @@ export const parts: readonly Part[] = [
           ...engineTests,
           'cluster-api/clients',
           'cluster-api/one-engine',
+          'copies/clone',
           'undo/attributes',
           'undo/built',
           'undo/compose-features',
