@@ -8,7 +8,7 @@ import type { LabHost } from '../../support/lab.js';
 import { createSequence } from '../../support/sequence.js';
 
 const NAMES = Array.from({ length: 7 }, (_, index) => `v${String(index)}`);
-const DESCRIBE = 'cd /m; find . -mindepth 1 -exec stat -c "%n %a %u" {} + | sort; md5sum */*';
+const DESCRIBE = 'cd /m; find . -mindepth 1 -exec stat -c "%n %a %u" {} + | sort; sha256sum */*';
 
 describe.skipIf(whyNoConda !== null)('the backups of small volumes', () => {
   const it = createSequence();
