@@ -54,7 +54,7 @@ it('it takes, writes and deletes nothing there, says why, and follows the surviv
     return true;
   });
   expect((await openebs(lost, 'status')).stdout).toContain(REFUSAL);
-  expect((await openebs(lost, 'volume rm --now idle')).stderr).toContain(REFUSAL);
+  expect((await openebs(lost, 'volume rm --now idle')).stderr).toContain('idle cannot be removed now');
   expect(await inside(survivor, 'app', 'echo on >/data/word; sync /data/word; cat /data/word')).toBe('on');
 
   await survivor.shellOk(`iptables -D ${drop}; iptables -D ${mute}`);

@@ -241,7 +241,7 @@ test('a container with a restart policy is restarted when the host of its volume
   await createVolume(stores, 'db', SMALL);
   await startIdle(uses, 'app', 'db', ...ALWAYS);
   await startIdle(uses, 'job', 'db');
-  await uses.ok('run', '-d', '--name', 'side', '--network', 'container:app', 'lab');
+  await uses.ok('run', '-d', '--name', 'side', ...ALWAYS, '--network', 'container:app', 'lab');
   await inside(uses, 'app', 'echo synced > /data/file; sync /data/file /data');
   const startsOf = () => uses.ok('inspect', '-f', '{{.State.StartedAt}}', 'app', 'side', 'job');
   const before = (await startsOf()).split('\n');
