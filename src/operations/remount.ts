@@ -12,6 +12,7 @@ import type { Ctx } from '../context.js';
 import { isShortOfSpace } from '../dataplane/pools/pool-space.js';
 import { sleepToNextTick } from '../lib/sleep.js';
 import type { VolumeDeps } from '../volumes/deps.js';
+import type { PathMounts } from '../volumes/paths/path-mounts.js';
 import { activeReplica } from '../volumes/records/volume.js';
 import type { OperationKind } from './operation.js';
 import type { Operations } from './operations.js';
@@ -22,6 +23,7 @@ export interface RemountDeps extends Pick<
   'balloons' | 'counts' | 'fileSystems' | 'node' | 'paths' | 'records' | 'use'
 > {
   readonly operations: Operations;
+  readonly pathMounts: Pick<PathMounts, 'all' | 'isStuck'>;
   readonly users: VolumeUsers;
 }
 
@@ -67,15 +69,15 @@ export class Remounts {
 
   /** Reads only memory, unless a pool was full. One full disk causes at most one restart for each volume. */
   async check(ctx: Ctx): Promise<void> {
-    const { counts, fileSystems, node, operations, paths, records } = this.#deps;
+    const { node, operations, records } = this.#deps;
     const recentMs = performance.now() - this.#checkedAtMs + CHECK_MS;
     this.#checkedAtMs = performance.now();
     for (const [id, fullAtMs] of this.#suspects)
-      if (counts.total(id) === 0 || performance.now() - fullAtMs > SUSPECT_MS) this.#suspects.delete(id);
-    for (const volume of records.volumes().filter(({ id }) => counts.total(id) > 0)) {
+      if (!this.#isUsed(id) || performance.now() - fullAtMs > SUSPECT_MS) this.#suspects.delete(id);
+    for (const volume of records.volumes().filter(({ id }) => this.#isUsed(id))) {
       const { id, name } = volume;
       if (this.#isPoolFull(volume, recentMs)) this.#suspects.set(id, performance.now());
-      else if (this.#suspects.has(id) && (await fileSystems.observe(paths.mountpoint(id)))?.readOnly) {
+      else if (this.#suspects.has(id) && (await this.#hasFailed(volume))) {
         const request = { subject: name, volumes: [name], node, parameters: {} };
         await operations.begin(ctx, remountKind(this.#deps), request);
         this.#suspects.delete(id);
@@ -85,6 +87,17 @@ export class Remounts {
         );
       }
     }
+  }
+
+  /** A path whose file system has failed before this process started has no count. */
+  #isUsed(id: string): boolean {
+    const { counts, pathMounts } = this.#deps;
+    return counts.total(id) > 0 || pathMounts.all().some((one) => one.id === id);
+  }
+
+  async #hasFailed({ id, name }: VolumeRecord): Promise<boolean> {
+    const { fileSystems, pathMounts, paths } = this.#deps;
+    return pathMounts.isStuck(name) || (await fileSystems.observe(paths.mountpoint(id)))?.readOnly === true;
   }
 
   #isPoolFull(volume: VolumeRecord, recentMs: number): boolean {

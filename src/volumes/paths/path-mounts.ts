@@ -126,6 +126,16 @@ export class PathMounts {
     return this.#deps.pathList.all();
   }
 
+  /**
+   * True if the path still has a file system that this process cannot mount, such as an xfs that has shut
+   * down while the plugin was disabled. That keeps its device open, so no new mount can repair it.
+   */
+  isStuck(volume: string): boolean {
+    const { converger, counts, pathList } = this.#deps;
+    const id = pathList.of(volume)?.id;
+    return id !== undefined && !counts.hasPathMount(id) && converger.using.stillOpen.has(id);
+  }
+
   /** Returns why no volume can be mounted at this path without links, as a clause; null if one can. */
   async blockerOf(ctx: Ctx, path: string): Promise<string | null> {
     const other = this.all().find((one) => overlap(one, { path }));
@@ -312,8 +322,9 @@ export class PathMounts {
     const volume = records.readableVolume(name);
     if (volume?.id === mount.id && volume.populating !== undefined && volume.reservation) return 'retry';
     try {
-      if (counts.hasPathMount(mount.id)) await this.#releaseIfFailed(ctx, mount);
-      else if (volume?.id === mount.id) await this.#finishRevocation(ctx, volume, mount);
+      const isCounted = counts.hasPathMount(mount.id);
+      if (isCounted || this.isStuck(name)) await this.#releaseIfFailed(ctx, mount);
+      if (!isCounted && volume?.id === mount.id) await this.#finishRevocation(ctx, volume, mount);
       if (await this.#mount(ctx, name)) waiting.holds.awaitPath(name);
     } catch (reason) {
       waiting.holds.awaitPath(name);

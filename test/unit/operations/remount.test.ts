@@ -12,9 +12,11 @@ async function startFailedContainer(fullAtMs = -Infinity) {
   const one = cluster.plugin('one');
   const pool = { sizeBytes: 2 ** 34, freeBytes: 2 ** 33 };
   let isReadOnly = true;
+  let isStuck = false;
   const remounts = new Remounts({
     ...one.deps,
     ...one,
+    pathMounts: { all: () => [], isStuck: () => isStuck },
     balloons: stub({ wasFullWithin: (_pool, ms) => performance.now() - fullAtMs < ms }),
     use: stub({ pools: () => ({ default: pool }) }),
     fileSystems: stub({
@@ -26,7 +28,7 @@ async function startFailedContainer(fullAtMs = -Infinity) {
     const begun = await one.operations.list(ctx);
     return Promise.all(begun.map(({ id }) => one.operations.awaitEnd(ctx, id)));
   };
-  return { check, cluster, pool, setWritable: () => (isReadOnly = false) };
+  return { check, cluster, pool, setStuck: () => (isStuck = true), setWritable: () => (isReadOnly = false) };
 }
 
 it('restarts the containers of a read-only volume once, when its full pool has space again', async () => {
@@ -62,4 +64,14 @@ it('restarts nothing after a full disk that the volume has survived', async () =
   await check();
   pool.freeBytes = 2 ** 33;
   expect(await check()).toEqual([]);
+});
+
+it('restarts them if a path keeps a file system open that has failed while the plugin was disabled', async () => {
+  const { check, pool, setStuck, setWritable } = await startFailedContainer();
+  setWritable();
+  setStuck();
+  pool.freeBytes = 0;
+  await check();
+  pool.freeBytes = 2 ** 33;
+  expect(await check()).toMatchObject([{ kind: 'remount', subject: 'db', state: 'succeeded' }]);
 });
