@@ -244,6 +244,7 @@ it('has a row for each kind of operation', async () => {
     get: (_target, key) => (key === Symbol.toPrimitive ? () => 'anything' : anything),
     getOwnPropertyDescriptor: () => ({ configurable: true, value: anything }),
     apply: () => anything,
+    set: () => true,
   });
   const directory = mkdtempSync(join(tmpdir(), 'kinds-'));
   onTestFinished(() => rm(directory, { recursive: true, maxRetries: 5 }));
