@@ -24,6 +24,7 @@ let others: object[];
 let read: Set<string>;
 let followers: (() => void)[];
 let stopping: AbortController;
+let running: Promise<void>;
 let receiver: Server;
 let port: number;
 let received: string;
@@ -83,6 +84,7 @@ function start(isTls = false, ca?: Buffer) {
     file: join(directory, 'sent.json'),
   });
   const done = sender.run({ log: createLog('silent'), signal: stopping.signal, requestId: 'test' });
+  running = done;
   return { sender, stop: () => (stopping.abort(), done) };
 }
 
@@ -97,8 +99,10 @@ beforeEach(async () => {
   await listen();
 });
 
-afterEach(() => {
+afterEach(async () => {
   stopping.abort();
+  // A sender saves its positions at its end, and the next test would skip its lines because of them.
+  await running;
   receiver.close();
   for (const connection of connections) connection.destroy();
   engine.closeAllConnections();
