@@ -93,7 +93,8 @@ const texts = () => [...received.matchAll(/web c1 - - ([a-c])/g)].map(([, text])
 beforeEach(async () => {
   [lines, followers, received, connections, port] = [[], [], '', [], 0];
   [others, read] = [[], new Set()];
-  startedAt = Date.now() + 1000;
+  // A sender skips the lines from before its start, which can be late on a busy machine.
+  startedAt = Date.now() + 3_600_000;
   rmSync(join(directory, 'sent.json'), { force: true });
   await once(engine.listen(engineSocket), 'listening');
   await listen();
