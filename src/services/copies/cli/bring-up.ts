@@ -5,7 +5,8 @@ import { formatDuration } from '../../../lib/duration.js';
 import { few, splitLines } from '../../../lib/text.js';
 import type { ComposeProject } from '../../projects/cli/front.js';
 import type { Expectation, Outcome } from '../update-checks.js';
-import { compose, indented, LAST_LINES, run, type RunOptions } from './docker.js';
+import { LAST_LINES, run, type RunOptions } from '../../../cli/programs.js';
+import { compose, indented } from './docker.js';
 
 export interface UpRequest extends RunOptions {
   /** The services to start. */

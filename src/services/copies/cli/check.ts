@@ -3,7 +3,8 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { CopyRecord } from '../record.js';
-import { composeOf, type Ran, run, type RunOptions } from './docker.js';
+import { type Ran, run, type RunOptions } from '../../../cli/programs.js';
+import { composeOf } from './docker.js';
 
 /**
  * Comes before `docker` in the PATH. `-f` would start the real files under the name of the copy: a second

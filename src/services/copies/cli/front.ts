@@ -4,4 +4,3 @@ export { copyCommands } from './commands.js';
 export { clonedProjectJson } from './json.js';
 
 export const loadCloning = () => import('./clone.js');
-export const loadPrograms = () => import('./docker.js');

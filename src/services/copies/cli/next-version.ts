@@ -8,7 +8,8 @@ import type { Service } from '../../projects/front.js';
 import type { Present } from '../update-hazards.js';
 import type { Pull } from '../pulls.js';
 import type { Expectation, ServiceContainer, Versions } from '../update-checks.js';
-import { compose, indented, type RunOptions } from './docker.js';
+import type { RunOptions } from '../../../cli/programs.js';
+import { compose, indented } from './docker.js';
 
 export interface Change {
   readonly service: string;

@@ -7,8 +7,8 @@
  * - A name that this host has keeps its image, because other projects may use it.
  */
 import { type CommandContext, printProgress } from '../../../../cli/command.js';
+import { run } from '../../../../cli/programs.js';
 import { plain } from '../../../../lib/text.js';
-import { loadPrograms } from '../../../copies/cli/front.js';
 import type { PublishedImage } from '../../restore/images.js';
 
 /** An image of several GB, over a slow line. */
@@ -23,7 +23,6 @@ export async function pullImages(
   images: readonly PublishedImage[],
   mayPull: boolean,
 ): Promise<string[]> {
-  const { run } = await loadPrograms();
   const docker = (...args: string[]) =>
     run('docker', [`--host=${context.engine.endpoint}`, ...args], {
       signal: AbortSignal.timeout(TIMEOUT_MS),

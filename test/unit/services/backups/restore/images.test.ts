@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { PROJECT_FILE } from '../../../../../src/services/backups/format.js';
 import { publishedImagesOf } from '../../../../../src/services/backups/restore/images.js';
-import * as programs from '../../../../../src/services/copies/cli/docker.js';
+import * as programs from '../../../../../src/cli/programs.js';
 import { RestoreCluster } from '../../../../fakes/services/backups/restore-cluster.js';
 import { stub } from '../../../../support/stub.js';
 
