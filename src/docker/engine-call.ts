@@ -240,8 +240,9 @@ export function openEngine(target: string | EngineAgent): Docker {
   const send = async (call: Dialed): Promise<unknown> => {
     if (WITHOUT_VERSION.includes(call.path)) return exchange(call);
     const signal = call.abortSignal ?? timeLimitSignal(CALL_TIMEOUT_MS);
-    // An engine that was upgraded still speaks the version that was its newest.
-    if (versions === undefined || (call.isNewest === true && performance.now() - askedAt > VERSIONS_MS)) {
+    // An engine that was upgraded still speaks the version that was its newest, and would drop newer fields.
+    const sendsNewest = call.isNewest === true && call.method !== 'GET';
+    if (versions === undefined || (sendsNewest && performance.now() - askedAt > VERSIONS_MS)) {
       askedAt = performance.now();
       versions = asObject(await request(docker, '/version', signal));
     }

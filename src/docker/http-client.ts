@@ -102,9 +102,14 @@ export class HttpDockerClient extends DockerClient {
   ): Promise<Inspection<Of> | null> {
     if (await this.#isUnknownName(ctx, collection, key)) return null;
     const path = inspectionPathOf(collection, key);
+    // An older version leaves out where an image came from.
+    const options = { isNewest: collection === 'images' };
     try {
       return await call(ctx, `inspect ${nounOf(collection)} ${key}`, (signal) =>
-        orAbsent(async () => parseInspection(collection, await request(this.#docker, path, signal)), null),
+        orAbsent(
+          async () => parseInspection(collection, await request(this.#docker, path, signal, options)),
+          null,
+        ),
       );
     } catch (reason) {
       const isAmbiguous = collection === 'networks' && refusalOf(reason) === 400;

@@ -172,6 +172,8 @@ export const imageShape = objectOf({
   RootFS: objectOf({ Layers: listOf(text) }),
   Metadata: objectOf({ LastTagTime: text }),
   Config: objectOf({ Labels: textMap }),
+  /** Where a pull or a push has seen it. Only the containerd image store says that, from Docker 29.2 on. */
+  Identity: objectOf({ Pull: listOf(objectOf({ Repository: text })) }),
 });
 export type Image = z.infer<typeof imageShape>;
 

@@ -119,6 +119,8 @@ export interface Usability {
   readonly warnings: readonly string[];
   /** The snapshots that still exist, as `VOLUME@NAME`, of the volumes that still have their names. */
   readonly intactParts: readonly string[];
+  /** The digests of the removed images that a pull can bring back. */
+  readonly pullable: readonly string[];
 }
 
 export interface ListedProject extends ProjectView {

@@ -1,8 +1,10 @@
 /** A common way to update: remove all containers, prune all that Docker can, and start the new version. */
+import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { Application, applicationHost, idleService } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
+import { registryPort, startRegistry } from '../../support/lab-seed.js';
 import { PRUNE_ALL } from '../../support/prunes.js';
 import { updatesOf } from '../../support/updates.js';
 
@@ -66,4 +68,32 @@ it('undoes an update after "down" and a prune, with all replicas', async ({ skip
 
   await shop.run('docker openebs project protect --yes -o updates=none');
   await waitFor('the pins are gone', async () => (await pins()) === '');
+});
+
+it('pulls the image of a snapshot that a prune has taken, although its tag has moved', async ({ skip }) => {
+  if (whyNoConda !== null) skip(whyNoConda);
+  const host = await applicationHost('pull');
+  await startRegistry(host, join(host.dir, 'registry'));
+  const shop = new Application(host, 'shop');
+  const image = `127.0.0.1:${String(registryPort)}/web`;
+  const deploy = (version: number) =>
+    shop.run(`docker create --name building lab
+      docker commit --change 'LABEL prunable=yes' --change 'ENV VERSION=${String(version)}' building ${image}
+      docker rm building; docker push ${image}; docker compose up -d`);
+  await shop.write({
+    'compose.yaml': { services: { web: idleService({ image, init: true, volumes: ['./data:/data'] }) } },
+    'data/app.db': 'tea',
+  });
+  await deploy(0);
+  const first = await shop.run(`docker image inspect --format {{.Id}} ${image}`);
+  await shop.run(`docker openebs project protect --yes --convert ./data -o backup=none
+    docker openebs snapshot create --project shop good`);
+  await deploy(1);
+  await deploy(2);
+  await waitFor('a prune takes the first image', async () => {
+    await shop.run(PRUNE_ALL);
+    return !(await shop.run('docker images --quiet --no-trunc')).includes(first);
+  });
+  await shop.run('docker openebs snapshot rollback --project shop --at good --yes');
+  expect(await shop.run('docker inspect --format {{.Image}} $(docker compose ps -q)')).toBe(first);
 });

@@ -79,6 +79,16 @@ it.each([
   },
 );
 
+it('an image is read at the newest version, which says where it came from', async () => {
+  engine.version = { ...engine.version, ApiVersion: '1.53', MinAPIVersion: '1.24' };
+  const Identity = { Pull: [{ Repository: 'docker.io/library/postgres' }] };
+  engine.handle('GET', '/images/postgres/json', (_request, response, url) => {
+    response.end(JSON.stringify(url.pathname.startsWith('/v1.53/') ? { Identity } : {}));
+  });
+  const client = createEngine(engine.socketPath, packedImage);
+  expect(await client.inspect(ctx, 'images', 'postgres')).toMatchObject({ Identity });
+});
+
 it('the command selects a version that the engine speaks', async () => {
   engine.version = { ...engine.version, ApiVersion: '1.53', MinAPIVersion: '1.44' };
   await createClient(`unix://${engine.socketPath}`).ask('/containers/json');

@@ -9,17 +9,18 @@ import {
   type Run,
 } from '../../../cli/command.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { dockerImage } from '../../../cli/images.js';
 import { followOperation } from '../../../cli/operations.js';
 import { waitFor } from '../../../cli/wait.js';
 import type { Startup } from '../../../docker/startup.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
-import { few } from '../../../lib/text.js';
+import { few, plain } from '../../../lib/text.js';
 import type { BegunRollback, ProjectSnapshotView, RollbackPlan } from '../project-requests.js';
 import { rollbackCommand } from '../rollback/command.js';
 import { isLate } from '../snapshots/history.js';
 import { stateUpTo } from '../rollback/target.js';
 import { readDeployment, toComposeProject } from './deployment.js';
-import { missingPaths } from './list.js';
+import { missingPaths, readProject } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { chooseSnapshot } from './rollback-choice.js';
 import { describePlan, questionOf } from './rollback-plan.js';
@@ -51,7 +52,12 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
     return { project, snapshot: snapshot.name, keepData, dataOnly, onDisk };
   };
   const request = await readRequest();
-  const plan = await open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
+  const readPlan = () => open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
+  const plan = await readPlan().catch(async (reason: unknown) => {
+    const mayPull = open.isHere && !dryRun && !dataOnly;
+    if (mayPull && (await pullRemovedImages(context, project, snapshot.name))) return readPlan();
+    throw reason;
+  });
   const text = describePlan(plan, chosen);
   const { running, ...shown } = plan;
   if (dryRun) return { document: { ...shown, isBegun: running !== null }, text };
@@ -67,6 +73,25 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
   const begun = await open.admin.post('/v1/projects/rollbacks', agreed, CHANGE_TIMEOUT_MS);
   return follow(context, open, { snapshot, plan, begun });
 };
+
+/**
+ * Gets the images of a snapshot back that a prune has taken. Returns false if there are none.
+ * @throws Failure if a pull fails
+ */
+async function pullRemovedImages(context: CommandContext, project: string, name: string): Promise<boolean> {
+  const listed = await readProject(context, project).catch(() => null);
+  const { pullable = [] } = listed?.snapshots.find((one) => one.name === name) ?? {};
+  for (const digest of pullable) {
+    printProgress(context, `pulling ${digest}, which was removed`);
+    const { isOk, lastLines } = await dockerImage(context, 'pull', '--quiet', digest);
+    if (!isOk)
+      throw new Failure(
+        exitCodes.failed,
+        `cannot roll project ${project} back to ${name}: its image ${digest} was removed, and the pull has failed (${plain(lastLines.at(-1) ?? '')}). Log in to its registry, or load that version, and repeat the command`,
+      );
+  }
+  return pullable.length > 0;
+}
 
 function rejectMissingPaths(project: string, snapshot: ProjectSnapshotView): void {
   const [blocker] = missingPaths(snapshot);

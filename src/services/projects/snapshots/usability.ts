@@ -58,7 +58,7 @@ export class UsabilityCheck {
       [...volumes, ...networks.flat()].flatMap((state) =>
         state.is === is && 'text' in state ? state.text : [],
       );
-    const blockers = [...textsOf('blocker'), ...missing];
+    const blockers = [...textsOf('blocker'), ...new Set(missing.map(describeRemovedImage))];
     const unknown = textsOf('unknown');
     // They say where the data is, which matters only if no rollback is possible.
     const details = blockers.length > 0 ? textsOf('detail') : [];
@@ -67,6 +67,7 @@ export class UsabilityCheck {
       blockers,
       warnings: [...textsOf('warning'), ...details, ...unknown],
       intactParts: volumes.flatMap((state) => (state.is === 'ready' ? state.reference : [])),
+      pullable: [...new Set(missing.flatMap(({ digest }) => digest ?? []))],
     };
   }
 
@@ -80,11 +81,10 @@ export class UsabilityCheck {
     return answer;
   }
 
-  async #missingImages(manifest: Manifest): Promise<string[]> {
-    const missing = new Set<string>();
-    for (const image of neededImages(manifest))
-      if (!(await this.#hasImage(image.id))) missing.add(describeRemovedImage(image));
-    return [...missing];
+  async #missingImages(manifest: Manifest): Promise<SavedImage[]> {
+    const missing: SavedImage[] = [];
+    for (const image of neededImages(manifest)) if (!(await this.#hasImage(image.id))) missing.push(image);
+    return missing;
   }
 
   /** A Swarm that has lost its leader does not answer for its networks. */
@@ -181,6 +181,6 @@ function describeRemovedImage({ digest, id, reference }: SavedImage): string {
   const remedy =
     digest === undefined
       ? 'no registry is known to have it, so load that version again'
-      : `get it back with "docker pull ${digest}"`;
+      : `a rollback on its host pulls it again, or run "docker pull ${digest}" there`;
   return `its image ${reference} with the ID ${id.replace('sha256:', '').slice(0, 12)} was removed: ${remedy}`;
 }

@@ -9,12 +9,11 @@
  * starts at the first sign of an update or a stop, because such a prune can follow at once. After a rollback,
  * the newer image gets one.
  *
- * Docker does not wait for a pin, so on a busy host the prune can be quicker. A pull by its digest brings
- * such an image back. An image that no registry has would be lost, so it has its pin all the time.
+ * Docker does not wait for a pin, so on a busy host the prune can be quicker. A rollback pulls such an image
+ * by its digest. One that no registry is known to have would be lost, so it has its pin all the time.
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
-import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { imagesUsedBy, type SavedContainer, type SavedImage } from '../../../docker/saved-container.js';
 import { settleAll } from '../../../lib/concurrently.js';
 import { SharedCalls } from '../../../lib/shared-calls.js';
@@ -199,11 +198,13 @@ export class UpdateImages {
     return [...endangered];
   }
 
-  /** The containerd image store also gives a digest to what Compose has built. */
   async #isOnlyHere(ctx: Ctx, { id, reference }: SavedImage): Promise<boolean> {
     const image = await this.#deps.engine.inspect(ctx, 'images', id);
     if (image === null) return false;
-    return savedImageOf(reference, image).digest === undefined || PROJECT_LABEL in image.Config.Labels;
+    const { digest } = savedImageOf(reference, image);
+    if (digest === undefined) return true;
+    // The containerd image store gives each image its ID as a digest, also one that was built or loaded.
+    return digest.endsWith(`@${image.Id}`) && image.Identity.Pull.length === 0;
   }
 
   async #hasLostItsTag(ctx: Ctx, { id, reference }: SavedImage): Promise<boolean> {

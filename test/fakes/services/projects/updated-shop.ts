@@ -119,7 +119,11 @@ export class UpdatedShop extends ProjectHost {
 
   override pull(reference: string, version: string): string {
     const id = super.pull(reference, version);
-    this.engine.imageFacts.set(id, { RepoDigests: [`${repositoryOf(reference)}@${id}`] });
+    const Repository = repositoryOf(reference);
+    this.engine.imageFacts.set(id, {
+      RepoDigests: [`${Repository}@${id}`],
+      Identity: { Pull: [{ Repository }] },
+    });
     this.#report({ type: 'image', action: 'pull', actorId: reference, attributes: { name: reference } });
     return id;
   }

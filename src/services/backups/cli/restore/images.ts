@@ -1,18 +1,14 @@
 /**
  * Gets the images that a restored project ran. Tags such as `latest` or `18` move, so `up` alone could start
- * another version on its data, even the one that a rollback has undone. The command pulls, because only it
- * has the user's logins.
+ * another version on its data, even the one that a rollback has undone.
  *
  * INVARIANTS
  * - A name that this host has keeps its image, because other projects may use it.
  */
 import { type CommandContext, printProgress } from '../../../../cli/command.js';
-import { run } from '../../../../cli/programs.js';
+import { dockerImage } from '../../../../cli/images.js';
 import { plain } from '../../../../lib/text.js';
 import type { PublishedImage } from '../../restore/images.js';
-
-/** An image of several GB, over a slow line. */
-const TIMEOUT_MS = 3 * 3_600_000;
 
 /**
  * Returns a note for each image in whose place `up` may start another one.
@@ -23,18 +19,14 @@ export async function pullImages(
   images: readonly PublishedImage[],
   mayPull: boolean,
 ): Promise<string[]> {
-  const docker = (...args: string[]) =>
-    run('docker', [`--host=${context.engine.endpoint}`, ...args], {
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
   const pull = async ({ digest, reference }: PublishedImage) => {
     printProgress(context, `pulling ${reference} as it was at the backup`);
-    const pulled = await docker('pull', '--quiet', digest);
-    return pulled.isOk ? docker('tag', digest, reference) : pulled;
+    const pulled = await dockerImage(context, 'pull', '--quiet', digest);
+    return pulled.isOk ? dockerImage(context, 'tag', digest, reference) : pulled;
   };
   const warningOf = async (image: PublishedImage) => {
     const { digest, id, reference } = image;
-    const present = await docker('image', 'inspect', '--format={{.Id}} {{.RepoDigests}}', reference);
+    const present = await dockerImage(context, 'inspect', '--format={{.Id}} {{.RepoDigests}}', reference);
     if (present.isOk) {
       // The ID of one image differs between Docker's two image stores.
       const isSame = present.output.startsWith(`${id} `) || present.output.includes(digest);

@@ -22,8 +22,8 @@ let directory: string;
 beforeEach(() => {
   [present, isInRegistry, changes] = [null, true, []];
   directory = realpathSync(mkdtempSync(join(tmpdir(), 'restore-')));
-  vi.spyOn(programs, 'run').mockImplementation((_program, [, ...args]) => {
-    if (args[0] === 'image')
+  vi.spyOn(programs, 'run').mockImplementation((_program, [, , ...args]) => {
+    if (args[0] === 'inspect')
       return Promise.resolve({ isOk: present !== null, output: present ?? '', lastLines: [] });
     changes.push(args.join(' '));
     return Promise.resolve({ isOk: isInRegistry, output: '', lastLines: ['manifest unknown'] });

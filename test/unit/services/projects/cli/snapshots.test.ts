@@ -1,7 +1,8 @@
 /** What `snapshot rollback` and `snapshot ls` of a project print. */
-import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
+import * as images from '../../../../../src/cli/images.js';
 import { type RollbackOptions, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
 import {
   defaultSnapshot,
@@ -35,6 +36,7 @@ const good: ListedSnapshot = {
   whyKept: ['never expires'],
   warnings: [],
   intactParts: ['data@good'],
+  pullable: [],
 };
 const rollback: BegunRollback = {
   operation: 'op',
@@ -74,6 +76,8 @@ interface Plugin {
   /** The user's answer. Without it, there is no terminal. */
   readonly typed?: string;
   readonly isSavingUpdate?: boolean;
+  /** Why the plugin makes no plan now. */
+  readonly refusal?: () => string | undefined;
   /** The snapshots after the first one. */
   readonly later?: readonly ListedSnapshot[];
 }
@@ -87,7 +91,7 @@ beforeEach(() => {
 
 function contextWith(
   snapshot: Partial<ListedSnapshot>,
-  { begun, isSavingUpdate, later = [], planned, startups = [], typed }: Plugin = {},
+  { begun, isSavingUpdate, later = [], planned, refusal, startups = [], typed }: Plugin = {},
 ): CommandContext {
   const project = {
     name: 'shop',
@@ -114,7 +118,8 @@ function contextWith(
   const admin = adminClientOf(({ path, input }) => {
     calls.push({ path, input });
     if (path === '/v1/projects/startup') return Promise.resolve(startups.shift() ?? UP);
-    return Promise.resolve(answers[path]);
+    const refused = path === '/v1/projects/rollback-plans' ? refusal?.() : undefined;
+    return refused === undefined ? Promise.resolve(answers[path]) : Promise.reject(new Error(refused));
   });
   return stub<CommandContext>({
     admin,
@@ -145,6 +150,39 @@ it.each([
 it('chooses no older snapshot while that of an update is being saved', async () => {
   await expect(rollBack(contextWith({}, { isSavingUpdate: true }))).rejects.toThrow('still being saved');
   expect(callsOf('rollbacks')).toEqual([]);
+});
+
+describe('a rollback to an image that a prune has taken', () => {
+  function open(isOk: boolean, pullable = ['db@sha256:1']) {
+    const pull = vi
+      .spyOn(images, 'dockerImage')
+      .mockResolvedValue({ isOk, output: '', lastLines: ['denied'] });
+    onTestFinished(() => {
+      pull.mockRestore();
+    });
+    const refusal = () => (pull.mock.calls.length === 0 ? 'it was removed' : undefined);
+    return { pull, context: contextWith({ pullable }, { refusal }) };
+  }
+
+  it('pulls it by its digest', async () => {
+    const { context, pull } = open(true);
+    expect(await rollBack(context)).toMatchObject({ exitCode: exitCodes.ok });
+    expect(pull.mock.calls.map(([, ...args]) => args)).toEqual([['pull', '--quiet', 'db@sha256:1']]);
+  });
+
+  it('changes nothing if the pull fails, and says why', async () => {
+    await expect(rollBack(open(false).context)).rejects.toThrow(/db@sha256:1 .*\(denied\)\. Log in/);
+    expect(callsOf('rollbacks')).toEqual([]);
+  });
+
+  it.each([
+    ['in a dry run', { dryRun: true }, undefined],
+    ['if no registry has it', { yes: true }, []],
+  ])('pulls nothing %s', async (_when, options, pullable) => {
+    const { context, pull } = open(true, pullable);
+    await expect(rollBack(context, options)).rejects.toThrow('it was removed');
+    expect(pull).not.toHaveBeenCalled();
+  });
 });
 
 const withoutData: ListedSnapshot = {

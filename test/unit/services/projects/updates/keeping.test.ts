@@ -1,6 +1,5 @@
 /** How long the snapshots of updates and their images stay. */
 import { describe, expect, it, vi } from 'vitest';
-import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { AppError } from '../../../../../src/errors.js';
 import { UpdateImages } from '../../../../../src/services/projects/updates/images.js';
 import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
@@ -165,23 +164,37 @@ describe('the former image', () => {
     await shop.composeUp();
     const [snapshot] = await listed(shop);
     expect(snapshot?.blockers.join()).toMatch(new RegExp(`"docker pull \\S+@${first}"`));
+    expect(snapshot?.pullable).toContain(`web@${first}`);
     shop.engine.images.set(first, {});
     expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
   });
 
   it.for([
-    ['has no digest', {}],
-    ['Compose has built', { RepoDigests: ['web@sha256:1'], Config: { Labels: { [PROJECT_LABEL]: 'shop' } } }],
-  ] as const)('has a pin while it runs if it is one that %s', async ([, facts]) => {
+    ['has no digest', () => ({})],
+    ['was loaded into the containerd store', (id: string) => ({ RepoDigests: [`web@${id}`] })],
+    [
+      'was built there',
+      (id: string) => ({ RepoDigests: [`web@${id}`], Identity: { Build: [{ Ref: 'a' }] } }),
+    ],
+  ] as const)('has a pin while it runs if it is one that %s', async ([, factsOf]) => {
     const { first, ofDb, shop } = await open();
     const built = shop.pull(web.image, 'built');
-    shop.engine.imageFacts.set(built, facts);
+    shop.engine.imageFacts.set(built, factsOf(built));
     await shop.composeUp();
     await shop.service.remove(ctx, 'shop', (await shop.updates())[0]!.name);
     await expectKept(shop, [built], [ofDb, built]);
     for (const name of [...shop.engine.containers.keys()]) shop.engine.containers.delete(name);
     shop.engine.pruneAll();
     expect([built, first].map((id) => shop.engine.images.has(id))).toEqual([true, false]);
+  });
+
+  it('has no pin while it runs if the classic image store has pulled it', async () => {
+    const { ofDb, shop } = await open();
+    const pulled = shop.pull(web.image, 'pulled');
+    shop.engine.imageFacts.set(pulled, { RepoDigests: ['web@sha256:1'] });
+    await shop.composeUp();
+    await shop.service.remove(ctx, 'shop', (await shop.updates())[0]!.name);
+    await expectKept(shop, [], [ofDb, pulled]);
   });
 
   it('gets its pin back after a user has stopped that', async () => {
