@@ -14,7 +14,7 @@ help: ## list the targets
 up: ## install missing packages, build and install the plugin, and demonstrate it
 	@plugin/dev/up.sh
 
-down: ## remove the plugin, its containers and the demonstration of `make up`; PURGE=1 also removes volumes and data
+down: ## remove the plugin and its containers; PURGE=1 also removes volumes and data
 	@plugin/dev/down.sh
 
 test: ## install missing packages, build and run the main tests (about 12 minutes on two cores); ONLY=WORD runs the test files with that word in their names

@@ -1,5 +1,5 @@
 #!/bin/sh
-# `make down`: removes the demonstration, the plugin, and the data-plane containers and images. Also stops the Docker engine if
+# `make down`: removes the plugin, its containers and images, and those of a failed demonstration. Also stops the Docker engine if
 # `make up` started it. Volumes and records stay on disk, and the next `make up` uses them again.
 # PURGE=1 also removes all volumes and everything below /var/lib/openebs.
 . "$(dirname "$0")/../lib.sh"

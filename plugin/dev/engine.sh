@@ -1,10 +1,10 @@
-# Starts a Docker engine for `make up` if none answers, and stops it for `make down`. Sourced after lib.sh. POSIX sh.
-# shellcheck shell=sh disable=SC2154 # lib.sh sets the variables
+# What `make up` and `make down` do with the Docker engine. Sourced after lib.sh. POSIX sh.
+# shellcheck shell=sh disable=SC2154,SC2034 # lib.sh sets the variables, and other scripts use those of this file
 
 # remove_demo: removes the containers and the image of the demonstration, but not its volumes. Uses labels, because Compose may
 # not be installed any more.
 remove_demo() {
-    ids=$(docker ps --all --quiet --filter label=com.docker.compose.project=openebs-demo)
+    ids=$(docker ps --all --quiet --filter label=openebs-demo=true)
     # shellcheck disable=SC2086 # one word per ID
     [ -z "$ids" ] || docker rm --force $ids >/dev/null
     docker rmi --force openebs/demo >/dev/null 2>&1 || true
@@ -79,3 +79,12 @@ stop_engine() {
     fi
     rm -f "$up_dir/engine"
 }
+
+# try REMEDY COMMAND...: shows the command and runs it.
+try() {
+    remedy=$1
+    shift
+    say "\$ $*"
+    "$@" || die "this command has failed: $*" "$remedy"
+}
+engine_log='find the reason with docker volume inspect (Status), or in the log of the Docker engine (/var/log/dockerd.log or journalctl -u docker)'

@@ -178,7 +178,6 @@ export const coveredByNone = [
   'plugin/README.md',
   'plugin/dev/campaign.sh',
   'plugin/dev/check.sh',
-  'plugin/dev/demo/',
   'plugin/dev/engine.sh',
   'plugin/dev/lint-messages.js',
   'plugin/dev/lint-rules.js',
@@ -435,7 +434,7 @@ export const parts: readonly Part[] = [
   },
   {
     name: 'pages',
-    covers: ['docs/', 'src/cli/'],
+    covers: ['docs/', 'src/cli/', 'plugin/dev/demo'],
     steps: [folder('pages')],
   },
   {

@@ -18,7 +18,7 @@ test('the first commands of README.md install the plugin with its command, and u
   const install = blockOf('../README', 'docker plugin install');
   expect(await typeOk(host, `PLUGIN=${registryName}\n${install}`)).toContain('All is well.');
   await host.ok('tag', 'lab', 'postgres:18');
-  await typeOk(host, blockOf('../README', 'docker volume create').replace('sudo ', ''));
+  await typeOk(host, blockOf('../README', 'docker volume create'));
   expect(await inside(host, 'pg', 'df /var/lib/postgresql')).toContain('/dev/loop');
   expect(await typeOk(host, 'docker openebs snapshot ls db')).toMatch(/^db\b/m);
 });

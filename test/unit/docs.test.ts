@@ -151,7 +151,7 @@ describe('the documentation', () => {
     // A command in double quotes is a part of quoted output, and one with its path is that of a service.
     // `doctor` works in both ways, and checks more as root.
     const command = /(sudo (?:-H )?)?(?<!["/])docker openebs (?!doctor)([a-z][^`#|)\n]*)/g;
-    const shown = ['README.md', ...globSync('docs/*.md')].flatMap((page) => [
+    const shown = globSync('docs/*.md').flatMap((page) => [
       ...textOf(page)
         .replaceAll(/<!-- table[^]*?\/table -->/g, '')
         .matchAll(command),
@@ -159,6 +159,10 @@ describe('the documentation', () => {
     expect(shown.length).toBeGreaterThan(100);
     const wrong = shown.filter(([, sudo, line = '']) => (sudo !== undefined) !== needsRoot(line));
     expect(wrong.map(([text]) => text)).toEqual([]);
+  });
+
+  it('has no sudo in README.md, whose reader is root on a host that may lack it', () => {
+    expect(textOf('README.md')).not.toContain('sudo');
   });
 
   it('advises in messages only commands and options of docker openebs that exist', () => {

@@ -5,16 +5,17 @@ services:
     entrypoint: ['/bin/sh', '-c']
     command: ['while true; do date > /data/now.new && mv /data/now.new /data/now; sleep 1; done']
     network_mode: none
+    labels: { openebs-demo: 'true' }
     volumes: ['shared:/data']
   reader:
     image: openebs/demo
     entrypoint: ['/bin/sh', '-c']
     command: ['while true; do [ ! -e /data/now ] || echo "read $$(cat /data/now)"; sleep 1; done']
     network_mode: none
+    labels: { openebs-demo: 'true' }
     volumes: ['shared:/data']
 volumes:
   shared:
-    name: openebs-demo-shared
     # Needs the tag, because Compose 1 compares this with the driver's name in the Docker engine.
     driver: openebs:latest
     driver_opts:
