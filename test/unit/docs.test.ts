@@ -50,6 +50,14 @@ describe('the documentation', () => {
     expect(words.length).toBeLessThanOrEqual(35_000);
   });
 
+  it('has at most 60 limits, in limits.md and in the sections of the other pages', () => {
+    const sections = globSync('docs/*.md').flatMap((page) =>
+      page === 'docs/limits.md' ? textOf(page) : (textOf(page).match(/^##+ Limits.*(?:\n(?!#).*)*/gm) ?? []),
+    );
+    expect(sections.length).toBeGreaterThan(1);
+    expect(sections.join('\n').match(/^- /gm)?.length).toBeLessThanOrEqual(60);
+  });
+
   it('has a README.md of at most 150 lines', () => {
     expect(textOf('README.md').split('\n').length).toBeLessThanOrEqual(150);
   });
