@@ -13,7 +13,7 @@ import { getSystemErrorName } from 'node:util';
 
 /** The burst size: after a quiet period, this many connections are accepted without waiting. */
 export const ACCEPTS_AT_ONCE = 512;
-/** A connection costs the plugin about 0.25 ms, so this is a quarter of a core. */
+/** Keeps a flood of connections well below one core. */
 export const ACCEPTS_PER_SECOND = 1000;
 const PAUSE_MS = 50;
 /**

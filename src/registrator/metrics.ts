@@ -59,7 +59,7 @@ export function createMetrics(
 
 /** In seconds. A lag above the last value means that Docker or this process hangs. */
 const LAG_BUCKETS = [0.005, 0.025, 0.1, 0.5, 2.5, 10, 60];
-/** In seconds. A policy call takes about 0.2 ms and is stopped after 100 ms. */
+/** In seconds. A policy call is stopped after 100 ms. */
 const EVALUATION_BUCKETS = [0.0002, 0.001, 0.005, 0.02, 0.1, 0.5];
 
 function createEventMetrics(registry: Registry) {

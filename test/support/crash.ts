@@ -24,7 +24,7 @@ const pathOf = (host: LabHost): string => join(host.run, orderFile);
 /**
  * The engine looks for the plugin's socket half a second after its process starts, and then every 3 s. If the
  * process dies before the engine has found the socket, the engine does not restart it: after 13 s it disables
- * the plugin (measured with 20.10.24 to 28.5.2).
+ * the plugin (Docker 20.10 to 28.5).
  */
 const firstLookMs = 450;
 const foundAfterMs = { afterFirstLook: 1200, afterSecondLook: 5000 };

@@ -20,7 +20,7 @@ export interface ServerDeps extends AnswersDeps {
   readonly requestTimeoutMs: number;
 }
 
-/** A handshake and a request cost about 5 ms of processor time. */
+/** Each handshake costs processor time, also that of a stranger. */
 const ADMISSIONS_PER_SECOND = 5;
 const HANDSHAKE_MS = 5000;
 const HEADERS_MS = 15_000;

@@ -1,6 +1,6 @@
 /**
  * Creates the etcd3 clients. The plugin uses this npm package only for its protocol definitions and its
- * channels. Measurements showed that its other features do not fit, so they are disabled or replaced here:
+ * channels. Its other features do not fit, so they are disabled or replaced here:
  *
  * - It retries writes, and its circuit breaker also blocks reads. Here, its retry policy does nothing: this
  *   client retries by itself, and distinguishes reads from writes. member-selector.ts replaces the circuit

@@ -67,7 +67,7 @@ const SHARING_POLL_MS = 400;
 const STAT_BLOCK_BYTES = 512;
 /** The duration of a capture of an empty file. */
 const MIN_HOLD_MS = 20;
-/** Measured: 20 on a busy host, 100 on an idle one. */
+/** Between the rates of a busy and of an idle host. */
 const SHARED_EXTENTS_PER_MS = 40;
 /** With a draft, writers wait only for a comparison of the extents. That is four to five times as fast. */
 const COMPARED_EXTENTS_PER_MS = 160;

@@ -1,4 +1,4 @@
-/** The ceph.conf of the daemons. docs/decisions/replication.md has the measurements behind these values. */
+/** The ceph.conf of the daemons. docs/decisions/replication.md has the reasons for these values. */
 import { COPIES, COPIES_FOR_WRITE, drainPortOf, monitorAddress, type PoolSettings } from '../record.js';
 
 export const DAEMONS = ['mon', 'mgr', 'osd'] as const;
