@@ -25,6 +25,9 @@ fi
 PATH=\${PATH#*:} exec docker "$@"
 `;
 
+/** Leads the stand-alone name of Compose through the same guard. */
+const COMPOSE_GUARD = '#!/bin/sh\nexec docker compose "$@"\n';
+
 export async function runCheck(
   copy: Pick<CopyRecord, 'directory' | 'name' | 'ports'>,
   check: string,
@@ -45,6 +48,7 @@ export async function runCheck(
   const guards = await mkdtemp(path.join(tmpdir(), 'openebs-check-'));
   try {
     await writeFile(path.join(guards, 'docker'), GUARD, { mode: 0o700 });
+    await writeFile(path.join(guards, 'docker-compose'), COMPOSE_GUARD, { mode: 0o700 });
     const script = 'PATH=$1:$PATH exec sh -c "$2"';
     return await run('env', [...variables, 'sh', '-c', script, 'sh', guards, check], options);
   } finally {

@@ -46,6 +46,8 @@ it.each([
   ['docker ps -f name=x', '/trial/compose.yaml ps -f name=x'],
   ['docker compose -f compose.yaml run tests', 'would mean the real project'],
   ['docker compose --ansi never --project-name=shop up', 'would mean the real project'],
+  ['docker-compose -f compose.yaml down -v', 'would mean the real project'],
+  ['docker-compose ps', 'trial /trial/compose.yaml compose ps'],
 ])('lets a check reach only the copy with Compose: %s', async (check, printed) => {
   fakeDocker('echo $COMPOSE_PROJECT_NAME $COMPOSE_FILE "$@"');
   vi.stubEnv('COMPOSE_PROJECT_NAME', 'shop');
