@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the notes of a release: how to install it from REGISTRY, and its section of CHANGELOG.md.
+# Prints the notes of a release: how to install it from REGISTRY, and its section of CHANGELOG.md, with a link in place of the upgrade steps.
 # Fails if the tag is not that of this version, or if the section has no date.
 # usage: notes.sh TAG [CHANGELOG]
 . "$(dirname "$0")/../lib.sh"
@@ -11,4 +11,6 @@ notes=$(awk -v version="$version" '/^## / { wanted = $2 == version && $3 ~ /^\([
 install='docker plugin install --alias openebs --grant-all-permissions REGISTRY/plugin:'$version'-$(uname -m)'
 # shellcheck disable=SC2016 # a block of Markdown
 [ -z "${REGISTRY:-}" ] || printf 'To install, on each host:\n\n```sh\n%s\n```\n' "$install" | fill_in_names
-printf '%s\n' "$notes"
+# A full address, because the notes are no page of the repository.
+page=${REPOSITORY:+${GITHUB_SERVER_URL:-https://github.com}/$REPOSITORY/blob/$1/}CHANGELOG.md
+printf '%s\n' "$notes" | sed "/^### Upgrade steps\$/{s|.*|Before an upgrade, read the [upgrade steps]($page#upgrade-steps).|;q;}"

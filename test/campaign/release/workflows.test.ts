@@ -8,14 +8,15 @@ import { exec } from '../../support/exec.js';
 
 const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
 
-function notesOf(tag: string, date: string) {
+function notesOf(tag: string, date: string, more = '') {
   const folder = mkdtempSync(join(tmpdir(), 'notes-'));
   onTestFinished(() => {
     rmSync(folder, { recursive: true });
   });
   const changelog = join(folder, 'CHANGELOG.md');
-  writeFileSync(changelog, `# Changelog\n## ${version} (${date})\n- new\n## 0.0.1 (2020-01-01)\n- old\n`);
-  return exec('plugin/release/notes.sh', [tag, changelog]);
+  const section = `## ${version} (${date})\n- new\n${more}`;
+  writeFileSync(changelog, `# Changelog\n${section}## 0.0.1 (2020-01-01)\n- old\n`);
+  return exec('env', ['REPOSITORY=owner/name', 'plugin/release/notes.sh', tag, changelog]);
 }
 
 test.skipIf(whyNoConda !== null)('actionlint accepts all workflows', async () => {
@@ -25,6 +26,12 @@ test.skipIf(whyNoConda !== null)('actionlint accepts all workflows', async () =>
 
 test('the notes of a release are its section of the changelog', async () => {
   expect(await notesOf(`v${version}`, '2030-01-01')).toMatchObject({ code: 0, stdout: '- new\n' });
+});
+
+test('the notes link to the upgrade steps', async () => {
+  const { stdout } = await notesOf(`v${version}`, '2030-01-01', '### Upgrade steps\n- rename\n');
+  const link = `https://github.com/owner/name/blob/v${version}/CHANGELOG.md#upgrade-steps`;
+  expect(stdout).toBe(`- new\nBefore an upgrade, read the [upgrade steps](${link}).\n`);
 });
 
 test.each([
