@@ -20,7 +20,7 @@ export interface ServerDeps extends AnswersDeps {
   readonly requestTimeoutMs: number;
 }
 
-/** Each handshake costs processor time, also that of a stranger. */
+/** Each handshake costs processor time, also that of an unauthenticated caller. */
 const ADMISSIONS_PER_SECOND = 5;
 const HANDSHAKE_MS = 5000;
 const HEADERS_MS = 15_000;
