@@ -10,6 +10,7 @@ import type { JsonObject } from '../lib/json.js';
 import type { EngineInfo } from './about-engine.js';
 import type { ShellCommand } from './container-commands.js';
 import type { ChangedPath } from './container-layer.js';
+import { isPlaceholder } from './container-spec.js';
 import {
   type ContainerState,
   containerStateOf,
@@ -232,7 +233,8 @@ export abstract class DockerClient {
    * (container-labels.ts).
    */
   async labeledContainers(ctx: Ctx, project: string): Promise<string[]> {
-    return (await this.list(ctx, 'containers', projectFilter(project))).map(({ Id }) => Id);
+    const listed = await this.list(ctx, 'containers', projectFilter(project));
+    return listed.filter((one) => !isPlaceholder(one)).map(({ Id }) => Id);
   }
 
   /** The names of all volumes with the label of this project. */

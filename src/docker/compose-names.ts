@@ -16,7 +16,7 @@ export const OVERRIDE_FILES = [
 export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
 
 /** True if Compose finds the first file of a project without `--file`. */
-export function hasDefaultName({ directory, files: [first = ''] }: ComposeSource): boolean {
+function hasDefaultName({ directory, files: [first = ''] }: ComposeSource): boolean {
   return DEFAULT_FILES.some((name) => path.join(directory, name) === first);
 }
 
@@ -24,12 +24,6 @@ export function hasDefaultName({ directory, files: [first = ''] }: ComposeSource
 export function defaultPathsOf(source: ComposeSource): string[] {
   const names = hasDefaultName(source) ? [...DEFAULT_FILES, ...OVERRIDE_FILES] : [];
   return names.map((name) => path.join(source.directory, name));
-}
-
-/** Returns the path of the override file that Compose reads by itself, and that fits the first file. */
-export function defaultOverrideOf({ directory, files: [first = ''] }: ComposeSource): string {
-  const isOld = path.basename(first).startsWith('docker-');
-  return path.join(directory, isOld ? 'docker-compose.override.yml' : 'compose.override.yaml');
 }
 
 /** Compose copies the user's logins to registries there, for a service with `use_api_socket`. */

@@ -25,6 +25,9 @@ export const SPEC_DIRECTORY = '/spec';
  */
 export const PROJECT_LABEL = 'com.docker.compose.project';
 
+/** Which replica of its service a container is, from 1. */
+export const NUMBER_LABEL = 'com.docker.compose.container-number';
+
 /** Entries such as `db:service_healthy:false`, with commas between them. Compose 1 does not set it. */
 export const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
 

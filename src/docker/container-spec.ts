@@ -1,6 +1,6 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
-import { PROJECT_LABEL } from './container-labels.js';
+import { NUMBER_LABEL, PROJECT_LABEL } from './container-labels.js';
 import { asList, asObject, asText, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
 import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';
@@ -19,6 +19,9 @@ export const projectOf = (spec: Pick<ContainerSpec, 'Labels'>) => spec.Labels?.[
 export const serviceOf = (spec: Pick<ContainerSpec, 'Labels'>) =>
   spec.Labels?.['com.docker.compose.service'] ?? '';
 
+/** Which replica of its service the container is. */
+export const numberOf = (spec: Pick<ContainerSpec, 'Labels'>) => spec.Labels?.[NUMBER_LABEL] ?? '1';
+
 /** True for a container of `compose run`. */
 export const isOneOff = (spec: Pick<ContainerSpec, 'Labels'>) =>
   spec.Labels?.['com.docker.compose.oneoff'] === 'True';
@@ -33,8 +36,16 @@ export function isHook({ Labels }: Pick<ContainerSpec, 'Labels'>): boolean {
   return has('service') && has('version') && !isOfService && !isOneOff({ Labels });
 }
 
-/** True for a container that Compose runs once, and that is no part of its project. */
-export const isTransient = (spec: Pick<ContainerSpec, 'Labels'>) => isOneOff(spec) || isHook(spec);
+/** No configuration has this hash, so each `up` replaces a container with it. */
+export const PLACEHOLDER_HASH = 'openebs-placeholder';
+
+/** True for a container that only holds the restored anonymous volumes of a service until its next `up`. */
+export const isPlaceholder = (spec: Pick<ContainerSpec, 'Labels'>) =>
+  spec.Labels?.['com.docker.compose.config-hash'] === PLACEHOLDER_HASH;
+
+/** True for a container that has the labels of a project, but is no part of it. */
+export const isTransient = (spec: Pick<ContainerSpec, 'Labels'>) =>
+  isOneOff(spec) || isHook(spec) || isPlaceholder(spec);
 
 function placementOptionsOf(spec: ContainerSpec): (readonly [option: string, value: string])[] {
   const options = placementOptions.map(

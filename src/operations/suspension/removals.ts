@@ -8,7 +8,7 @@ import type { DockerClient } from '../../docker/client.js';
 import { isOneOff, isTransient, networksOf, projectOf } from '../../docker/container-spec.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
-import { labelsOf } from '../../docker/container-labels.js';
+import { labelsOf, NUMBER_LABEL } from '../../docker/container-labels.js';
 
 /**
  * forgotten: the engine has only its last 256 events, and none after a restart. undecided: ask again later.
@@ -19,8 +19,6 @@ export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
 const PAUSE_MS = 10_000;
 /** Limits the wait for a pause. On a busy host, unrelated removals may never pause for that long. */
 const MAX_PRUNE_MS = 60_000;
-
-const NUMBER_LABEL = 'com.docker.compose.container-number';
 
 export async function findRemover(ctx: Ctx, engine: DockerClient, missing: SavedContainer): Promise<Remover> {
   const nowMs = Date.now();

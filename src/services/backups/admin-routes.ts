@@ -27,6 +27,7 @@ import { versionsRequestShape } from './restore/versions/model.js';
 import { copyFromSnapshot, listVersions } from './restore/versions/versions.js';
 import type { Verifications } from './watch/verification.js';
 import { checkPath } from './restore/project/paths.js';
+import { placeholderShape, rejectIfRunning } from './restore/project/placeholders.js';
 import { rejectIfUsed } from './restore/project/directories.js';
 import type { ProjectRestores } from './restore/project/project-restores.js';
 import { commandShape, projectRestoreShape } from './restore/project/request.js';
@@ -268,8 +269,15 @@ export function restoreRoutes(ctx: Ctx, deps: BackupDeps, restores: Restores, pr
       handle: (request) => projects.read(ctx, request),
     }),
     post('/v1/project-restores/check', {
-      input: z.strictObject({ project: z.string(), targets: z.array(z.string()) }),
-      handle: ({ project, targets }) => rejectIfUsed(ctx, deps, project, targets),
+      input: z.strictObject({
+        project: z.string(),
+        targets: z.array(z.string()),
+        placeholders: z.array(placeholderShape).readonly().default([]),
+      }),
+      async handle({ placeholders, project, targets }) {
+        await rejectIfUsed(ctx, deps, project, targets);
+        await rejectIfRunning(ctx, deps, project, placeholders);
+      },
     }),
     post('/v1/project-restores/check-path', {
       input: z.strictObject({ volume: z.string(), target: z.string().startsWith('/') }),

@@ -18,7 +18,7 @@ const HIDDEN = '/srv/home/ada/.shop-cfg';
 const GIT = 'git -c user.email=a@example.org -c user.name=a';
 const WEBHOOK = `require('http').createServer((q, r) => r.end()).listen(8099, () => console.log('listening'))`;
 const composeFile = (version: string, more: readonly string[] = [`${HIDDEN}:/cfg`]) => ({
-  services: { app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', ...more] }) },
+  services: { app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', '/anonymous', ...more] }) },
 });
 
 let [lost, fresh]: LabHost[] = [];
@@ -72,6 +72,7 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
       git init -q -b main; git add -A; ${GIT} commit -qm first
       git init -q -b main --bare /var/lib/origin; git remote add origin /var/lib/origin; git push -qu origin main
       docker compose up -d`);
+    await shopOn(lost!).inside('app', 'echo unnamed >/anonymous/file');
   });
 
   afterAll(() => closeAll([lost, fresh].filter((host) => host !== undefined)));
@@ -123,7 +124,7 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
     const shop = shopOn(fresh!);
     expect(await shop.run('stat -c "%a %u" deploy.sh; ls')).toBe('750 1000\ncompose.yaml\ndata\ndeploy.sh');
     await deploy(fresh!, '3');
-    expect(await shop.inside('app', 'cat /data/orders /cfg/settings')).toBe('the third\nhidden');
+    expect(await shop.inside('app', 'cat /data/orders /cfg/settings /anonymous/file')).toBe('the third\nhidden\nunnamed');
     expect(await runOn(fresh!, 'far', 'cat /data/note')).toBe('far');
     expect(await openebsOk(fresh!, 'backup default')).toContain('weekly:3');
     expect(await openebsOk(fresh!, 'notify ls')).toContain('127.0.0.1:8099');

@@ -3,8 +3,11 @@ import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
 import type { Format } from '../../../lib/formats/format.js';
-import { quote } from '../../../lib/text.js';
+import { asObject } from '../../../lib/json.js';
+import { plain, quote } from '../../../lib/text.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { mountsOf, numberOf, serviceOf } from '../../../docker/container-spec.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import {
   describePlace,
@@ -13,7 +16,6 @@ import {
   notesOnDefinition,
   parseProjectName,
 } from '../../projects/front.js';
-import type { OverrideContent } from '../../../docker/compose-override.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
 import {
@@ -29,6 +31,7 @@ import {
 } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import { publishedImagesOf } from './images.js';
+import type { Placeholder } from './project/placeholders.js';
 import type { ProjectBackup } from './restore-requests.js';
 import { backupOptions } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
@@ -98,6 +101,7 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
   const restored = places
     .filter(({ backup, kind }) => backup !== undefined || kind === 'no data')
     .flatMap((one) => [one.source, one.volume]);
+  const unnamed = unnamedVolumesOf(description);
   return {
     name,
     source,
@@ -105,10 +109,13 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
     volumes: volumes.filter((volume) => !restored.includes(volume) && !isAnonymousVolume(volume)),
     places,
     profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
-    unnamedVolumes: unnamedVolumesOf(description),
+    placeholders: containers.flatMap((one) => placeholderOf(one, unnamed)),
     images: publishedImagesOf({ project: name, containers, deployment }),
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
-    gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
+    gaps: [
+...places.flatMap((place) => gapOf(name, place)?.what ?? []),
+...containers.flatMap((one) => uninheritedOf(one, unnamed)),
+],
     notes: [
       ...places.flatMap(noteOnAbsent),
       ...(objects ? notesOnDefinition({ project: name, containers, deployment }) : []),
@@ -123,24 +130,47 @@ function noteOnAbsent(place: SavedPlace): string[] {
     : [];
 }
 
-/** Compose would give such a service a new, empty volume. */
-function unnamedVolumesOf({
-  configuration,
-  objects,
-  places = [],
-}: ProjectDescription): OverrideContent['mounted'] {
+/** The name of a volume in the backup -> its name after the restore. */
+type UnnamedVolumes = ReadonlyMap<string, string>;
+
+/** Compose would give the services of these volumes new, empty ones. */
+function unnamedVolumesOf({ configuration, objects, places = [] }: ProjectDescription): UnnamedVolumes {
   const texts = configuration.files.filter(({ mount }) => mount === undefined).map(textOf);
   const isLabeled = (name: string) =>
     PROJECT_LABEL in labelsOf(objects?.volumes.find((one) => one.name === name)?.spec);
   const isNamed = (name: string) =>
     (isLabeled(name) && !isAnonymousVolume(name)) || texts.some((text) => text.includes(name));
   const withoutPath = places.filter((place) => mountPathOf(place) === undefined);
-  return withoutPath.flatMap(({ backup, key, kind, mounts, source }) => {
+  const pairs = withoutPath.flatMap(({ backup, key, kind, source }) => {
     const isAnonymous = kind === 'local volume' && key !== source;
     const volume = isAnonymous ? backup : source;
     const isUnnamed = isAnonymous || (['volume', 'local volume'].includes(kind) && !isNamed(source));
-    return isUnnamed && volume !== undefined && mounts.length > 0 ? { volume, mounts } : [];
+    return isUnnamed && volume !== undefined ? [[source, volume] as const] : [];
   });
+  // The replicas of a service have one backup for such a path, and must not share its volume.
+  return new Map(pairs.filter((pair) => pair === pairs.find(([, volume]) => volume === pair[1])));
+}
+
+function placeholderOf({ name, spec }: SavedContainer, unnamed: UnnamedVolumes): Placeholder[] {
+  const service = serviceOf(spec);
+  const mounts = mountsOf(spec).flatMap(({ isReadOnly, source, target }) => {
+    const volume = unnamed.get(source);
+    return volume === undefined ? [] : { volume, target, isReadOnly };
+  });
+  return service === '' || mounts.length === 0 ? [] : [{ name, service, number: numberOf(spec), mounts }];
+}
+
+/** Compose compares the paths of an image's volumes letter by letter, and the engine drops a last slash. */
+function uninheritedOf(container: SavedContainer, unnamed: UnnamedVolumes): string[] {
+  const declared = asObject(container.spec['Volumes']);
+  return placeholderOf(container, unnamed)
+    .flatMap(({ mounts }) => mounts)
+    .filter(({ target }) => `${target}/` in declared && !(target in declared))
+    .map(({ target, volume }) =>
+      plain(
+        `Compose gives service ${container.service} an empty ${target} at each update: mount the external volume ${volume} there in your Compose file`,
+      ),
+    );
 }
 
 async function read<Description extends object>(

@@ -1,10 +1,10 @@
 /** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
 import type { Deployment } from '../../projects/front.js';
-import type { OverrideContent } from '../../../docker/compose-override.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
 import type { PublishedImage } from './images.js';
+import type { Placeholder } from './project/placeholders.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
@@ -84,8 +84,6 @@ export interface RestoredProject extends Pick<Deployment, 'source' | 'files'> {
   readonly name: string;
   /** The profiles of the services that had containers. */
   readonly profiles?: readonly string[];
-  /** The volumes that its Compose files do not name, such as anonymous ones. */
-  readonly unnamedVolumes?: OverrideContent['mounted'];
   /** The directories of this host in which containers can make links. */
   readonly writablePaths?: readonly string[];
 }
@@ -104,6 +102,7 @@ export interface ProjectBackup extends RestoredProject {
   readonly volumes: readonly string[];
   readonly places: readonly SavedPlace[];
   readonly images: readonly PublishedImage[];
+  readonly placeholders: readonly Placeholder[];
   /** The networks that Compose does not create. */
   readonly externalNetworks: readonly Pick<SavedNetwork, 'name' | 'spec'>[];
   /** What the backup lacks, although the project needs it. */

@@ -16,8 +16,10 @@ import {
 import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount } from '../model/deployment.js';
 import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
-import { KEY_PREFIX } from '../../../docker/compose-override.js';
 import { interpolate, type Variables } from './variables.js';
+
+/** Begins the names of volumes in the override files that earlier builds have written. */
+const KEY_PREFIX = 'openebs-';
 
 /** Compose files that are read together. All paths are absolute. */
 export interface FileGroup {

@@ -5,6 +5,7 @@ import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { isPlaceholder } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import { isPlainLocal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
@@ -119,6 +120,8 @@ async function checkContainerNames(
 ): Promise<void> {
   for (const { name } of target.containers) {
     const holder = await engine.inspect(ctx, 'containers', name);
+    if (holder !== null && isPlaceholder(holder.Config))
+      throw refusal(target, 'the project has not run since its restore: first run "docker compose up -d"');
     if (holder !== null && !now.containers.some(({ id }) => id === holder.Id))
       throw refusal(target, `a container outside of the project has the name ${name}: rename that container`);
   }

@@ -1,11 +1,10 @@
 /** Says which containers a project had before an update, from a definition that was read during it. */
-import { DEPENDS_ON_LABEL, labelsOf } from '../../../docker/container-labels.js';
+import { DEPENDS_ON_LABEL, labelsOf, NUMBER_LABEL } from '../../../docker/container-labels.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { asText } from '../../../lib/json.js';
 import type { Definition } from '../model/definition.js';
 import type { NewContainer } from '../model/update.js';
 
-const NUMBER_LABEL = 'com.docker.compose.container-number';
 /** Compose gives a container this prefix until it has removed the one that it replaces. */
 const TEMPORARY_PREFIX = /^[0-9a-f]{12}_/;
 

@@ -24,7 +24,6 @@ import {
 } from '../../../../dataplane/user-files/open-path.js';
 import { mountPathOf } from '../../../projects/cli/front.js';
 import { limited } from '../../../../dataplane/user-files/saved-files.js';
-import { RESTORED_FILE, withRestoredVolumes } from '../../restore/project/files.js';
 import type { AgreedFile } from '../../restore/project/request.js';
 import { belongsToHost, belongsToLogin, holdsOthers } from './host-paths.js';
 import { isEmptyDirectory } from '../../../../dataplane/user-files/set-aside.js';
@@ -72,7 +71,7 @@ const ELSEWHERE = 'restored-from-elsewhere';
 export async function planProjectFiles(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
   rejectInvisibleCharacters(project);
   try {
-    return await makePlan(withRestoredVolumes(project), choices);
+    return await makePlan(project, choices);
   } catch (cause) {
     if (cause instanceof Failure) throw cause;
     throw refusal(project, `cannot be checked: ${(cause as Error).message}`);
@@ -226,10 +225,6 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
   const different = found.filter(({ state }) => state === 'different').map(({ target }) => target);
   if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   if (isKept) notes.push(...different.map((file) => `kept ${file}, which differs from the backup`));
-  if (project.source.files.some((file) => path.basename(file) === RESTORED_FILE))
-    notes.push(
-      `start project ${project.name} with the command below: without ${RESTORED_FILE}, Compose gives it empty anonymous volumes`,
-    );
   const nameOf = (file: string) => outside.get(file) ?? relativeTargetOf(project, directory, file);
   const present = found.filter((one) => !files.includes(one));
   return { directory, files, present, notes, gaps, start: startCommand(project, directory, nameOf) };

@@ -1,5 +1,4 @@
 /** Writes the small files of a project to the paths that root has agreed to, and keeps the former ones. */
-import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
 import { localRules } from '../../../../dataplane/user-files/open-path.js';
@@ -8,13 +7,8 @@ import { readSavedFile } from '../../../../dataplane/user-files/saved-files.js';
 import { treeOfFile } from '../../../../dataplane/user-files/trees.js';
 import { AppError } from '../../../../errors.js';
 import { few } from '../../../../lib/text.js';
-import { defaultOverrideOf, hasDefaultName } from '../../../../docker/compose-names.js';
-import { overrideText } from '../../../../docker/compose-override.js';
 import type { RestoredProject } from '../restore-requests.js';
 import type { AgreedFile } from './request.js';
-
-/** Unlike an override file, Compose reads it only if a command names it. */
-export const RESTORED_FILE = 'compose.restored.yaml';
 
 type Copy = NonNullable<RestoredProject['files'][number]['copy']>;
 
@@ -28,10 +22,9 @@ export async function writeProjectFiles(
   project: RestoredProject,
   files: readonly AgreedFile[],
 ): Promise<string[]> {
-  const saved = withRestoredVolumes(project).files;
   const targets: Record<Placement['outcome'], string[]> = { placed: [], 'set aside': [], kept: [] };
   for (const { ifDifferent, index, target } of files) {
-    const copy = saved[index]?.copy;
+    const copy = project.files[index]?.copy;
     if (!copy) throw new AppError('conflict', `the backup has no file for ${target}: repeat the command`);
     if (await hasContent(ctx, disk, target, copy)) continue;
     const ifPresent = ifDifferent === 'replace' ? 'set aside' : ifDifferent;
@@ -53,25 +46,4 @@ function hasContent(ctx: Ctx, disk: HostDisk, target: string, { base64 }: Copy):
     const present = await readSavedFile(target, base64.length, { ...localRules(), root });
     return present?.copy?.base64 === base64;
   });
-}
-
-/** Adds a Compose file that gives the services their restored anonymous volumes. */
-export function withRestoredVolumes(project: RestoredProject): RestoredProject {
-  const { files, source, unnamedVolumes: mounted = [] } = project;
-  const first = files.find((file) => file.path === source.files[0])?.copy;
-  if (mounted.length === 0 || !first) return project;
-  const isDefault = source.files.length === 1 && hasDefaultName(source);
-  const file = isDefault ? defaultOverrideOf(source) : path.join(source.directory, RESTORED_FILE);
-  const comment = [
-    '# Written by "docker openebs backup restore". Without it, Compose would give these services empty volumes.',
-  ];
-  const base64 = Buffer.from(overrideText({ comment, mounted })).toString('base64');
-  return {
-    ...project,
-    source: { ...source, files: [...source.files.filter((one) => one !== file), file] },
-    files: [
-      ...files.filter((one) => one.path !== file),
-      { path: file, realPath: file, copy: { ...first, base64 } },
-    ],
-  };
 }

@@ -5,7 +5,7 @@
  */
 import { childId } from '../../../../cluster/state/operation-record.js';
 import type { Ctx } from '../../../../context.js';
-import { AppError } from '../../../../errors.js';
+import { AppError, isTemporary } from '../../../../errors.js';
 import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import { isWithin } from '../../../../lib/paths.js';
 import { splitLines } from '../../../../lib/text.js';
@@ -22,6 +22,7 @@ import { removeStagingOf, restoreDirectory } from './directories.js';
 import { writeProjectFiles } from './files.js';
 import { rejectIfUnmounted } from './mountpoints.js';
 import { guardIfFree, mountAtPath } from './paths.js';
+import { createPlaceholders } from './placeholders.js';
 import { adoptProject } from './protection.js';
 import {
   type Outcome,
@@ -216,8 +217,8 @@ class Steps {
 
   async writeFiles(ctx: Ctx, operation: Running): Promise<void> {
     const { userDisk } = this.#deps;
-    const { mountpoints, paths, projects, request } = operation.parameters;
-    for (const { backup, files } of projects) {
+    const { command, mountpoints, paths, projects, request } = operation.parameters;
+    for (const { backup, directory, files } of projects) {
       const { name } = backup;
       const part = { key: `files ${name}`, failure: `the files of project ${name} are not restored` };
       await this.#once(ctx, operation, part, async () => {
@@ -230,7 +231,15 @@ class Steps {
         );
         for (const { target } of files) await rejectIfUnmounted(ctx, userDisk, mountpoints, target);
         const notes = await writeProjectFiles(ctx, userDisk, project, files);
-        return { projects: [name], notes };
+        try {
+          const destination = { directory, replacesContainers: command.project !== undefined };
+          notes.push(...(await createPlaceholders(ctx, this.#deps, project, destination)));
+          return { projects: [name], notes };
+        } catch (reason) {
+          if (ctx.signal.aborted || isTemporary(reason)) throw reason;
+          const problem = `project ${name} would start without its anonymous volumes: ${AppError.from(reason).message}. Remove the cause, and repeat the command`;
+          return { projects: [name], notes, problems: [problem] };
+        }
       });
     }
   }

@@ -2,7 +2,8 @@ import type { Ctx } from '../../../../context.js';
 import { few, plain } from '../../../../lib/text.js';
 import { rolledBackIn } from '../../format.js';
 import { afterReturnTo, inDirectory, parseProjectName } from '../../../projects/front.js';
-import { openBackup, readProjectDescription } from '../descriptions.js';
+import { changeResult } from '../../projects/summaries.js';
+import { type OpenBackup, openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import { repositoryNamesOf } from '../../backup-plan.js';
 import type { BackupDeps } from '../../deps.js';
@@ -53,7 +54,23 @@ export async function adoptProject(
     notes = notesOn(name, excluded, dropped);
     return { ...now, lineage, protection, ...(isReturn && { rolledBack }) };
   });
+  await noteLastBackup(ctx, deps, open, lineage);
   return { notes };
+}
+
+/** On a new host, `status` would say that the project has no backup. */
+async function noteLastBackup(
+  ctx: Ctx,
+  deps: BackupDeps,
+  { backup, repository }: OpenBackup,
+  lineage: string,
+): Promise<void> {
+  const state = await deps.projects.findState(backup.name);
+  if (state?.lineage !== lineage) return;
+  const last = { id: backup.id, repository: repository.name, at: backup.time };
+  await changeResult(ctx, deps, { ...state, name: backup.name }, repository.name, (now) =>
+    now.last ? now : { ...now, last, lost: undefined, repositoryId: repository.id },
+  );
 }
 
 function notesOn(project: string, excluded: readonly string[], dropped: readonly string[]): string[] {

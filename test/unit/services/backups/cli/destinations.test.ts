@@ -3,7 +3,6 @@ import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { parse } from 'yaml';
 import {
   agreedFilesOf,
   destinationOf,
@@ -145,28 +144,6 @@ describe('a small file', () => {
     fs.mkdirSync(at('shop/app.ini'), { recursive: true });
     await restore(projectIn('shop', ['shop/app.ini']));
     expect(read('shop/app.ini')).toBe('saved');
-  });
-
-  it.each([
-    ['compose.yaml', 'compose.override.yaml', 'docker compose up -d'],
-    [
-      'prod.yaml',
-      'compose.restored.yaml',
-      'docker compose --file prod.yaml --file compose.restored.yaml up -d',
-    ],
-  ])('gives the services of %s their anonymous volumes in %s', async (first, added, command) => {
-    const unnamedVolumes = [
-      { volume: 'rows', mounts: [{ service: 'db', target: '/rows', isReadOnly: false }] },
-    ];
-    const project = { ...projectIn('shop', [`shop/${first}`]), unnamedVolumes };
-    const { notes } = await planProjectFiles(project, NO_CHOICES);
-    expect(notes.some((note) => note.includes(`without ${added}`))).toBe(command.includes(added));
-    const start = await restore(project);
-    expect(start).toBe(`cd ${at('shop')} && ${command}`);
-    expect(read(`shop/${first}`)).toBe('saved');
-    expect(parse(read(`shop/${added}`))).toMatchObject({
-      services: { db: { volumes: [{ target: '/rows' }] } },
-    });
   });
 });
 

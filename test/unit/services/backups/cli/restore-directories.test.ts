@@ -90,6 +90,7 @@ function addProject(name: string, places: SavedPlace[], names: string[] = []): v
     files: paths.map((path) => ({ path, realPath: path, copy })),
     places,
     volumes: [],
+    placeholders: [],
     externalNetworks: [],
     images: [],
     gaps: [],
@@ -119,7 +120,7 @@ const deps = stub<BackupDeps>({
   pathMounts: noPathMounts(),
   repositories: fakeRepositories(),
   jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
-  projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)) }),
+  projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)), findState: () => Promise.resolve(null) }),
   engine: stub<BackupDeps['engine']>({
     list: (_ctx, collection) =>
       Promise.resolve(

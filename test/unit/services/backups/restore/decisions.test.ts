@@ -86,6 +86,7 @@ beforeEach(() => {
       remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
     }),
     users: stub<BackupDeps['users']>({ check: () => Promise.resolve() }),
+    summaries: stub({ change: () => Promise.resolve(undefined) }),
     projects: stub({
       findState: () => Promise.resolve(state),
       changeState: (_ctx, _project, change) => Promise.resolve(void (state = change(state))),
@@ -417,7 +418,7 @@ describe('a project', () => {
     expect(state).toEqual(present);
   });
 
-  it('gets a name for each volume that Compose would create empty', async () => {
+  it('gets a placeholder with each volume that Compose would create empty', async () => {
     const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
     const place = (kind: Place['kind'], source: string, fields: object = {}) => ({
       kind,
@@ -431,6 +432,7 @@ describe('a project', () => {
     const converted = 'c'.repeat(64);
     const places = [
       place('local volume', 'random', { key: 'app:/data', backup: 'anonymous' }),
+      place('local volume', 'of-replica', { key: 'app:/data', backup: 'anonymous' }),
       place('local volume', 'without-backup', { key: 'app:/other' }),
       place('volume', 'unnamed'),
       place('volume', 'unused', { mounts: [] }),
@@ -447,14 +449,31 @@ describe('a project', () => {
       isMounted: true,
       spec,
     }));
+    const Binds = places.filter((one) => one.mounts.length > 0).map(({ source }) => `${source}:/${source}`);
+    const container = {
+      id: 'id',
+      name: 'shop-app-2',
+      service: 'app',
+      image: { reference: 'app', id: 'id' },
+      wasRunning: true,
+      copiedFiles: [],
+      spec: {
+        Labels: { 'com.docker.compose.service': 'app', 'com.docker.compose.container-number': '2' },
+        Volumes: { '/random': {}, '/unnamed/': {} },
+        HostConfig: { Binds },
+      },
+    };
     const { backup } = await backUpShop({
       places,
-      objects: { containers: [], networks: [], volumes: labeled },
+      objects: { containers: [container], networks: [], volumes: labeled },
     });
     expect(
       await readProjectBackup(ctx, { restic, repository: fakeRepository('other'), backup }),
     ).toMatchObject({
-      unnamedVolumes: [{ volume: 'anonymous' }, { volume: 'unnamed' }, { volume: converted }],
+      placeholders: [
+        { name: 'shop-app-2', number: '2', mounts: [{ volume: 'anonymous', target: '/random' }, { volume: 'unnamed' }, { volume: converted }] },
+      ],
+      gaps: [expect.stringContaining('an empty /unnamed at each update')],
     });
   });
 
