@@ -18,7 +18,9 @@ const HIDDEN = '/srv/home/ada/.shop-cfg';
 const GIT = 'git -c user.email=a@example.org -c user.name=a';
 const WEBHOOK = `require('http').createServer((q, r) => r.end()).listen(8099, () => console.log('listening'))`;
 const composeFile = (version: string, more: readonly string[] = [`${HIDDEN}:/cfg`]) => ({
-  services: { app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', '/anonymous', ...more] }) },
+  services: {
+    app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', '/anonymous', ...more] }),
+  },
 });
 
 let [lost, fresh]: LabHost[] = [];
@@ -124,7 +126,9 @@ describe.skipIf(whyNoConda !== null)('a project in a git checkout', { timeout: 6
     const shop = shopOn(fresh!);
     expect(await shop.run('stat -c "%a %u" deploy.sh; ls')).toBe('750 1000\ncompose.yaml\ndata\ndeploy.sh');
     await deploy(fresh!, '3');
-    expect(await shop.inside('app', 'cat /data/orders /cfg/settings /anonymous/file')).toBe('the third\nhidden\nunnamed');
+    expect(await shop.inside('app', 'cat /data/orders /cfg/settings /anonymous/file')).toBe(
+      'the third\nhidden\nunnamed',
+    );
     expect(await runOn(fresh!, 'far', 'cat /data/note')).toBe('far');
     expect(await openebsOk(fresh!, 'backup default')).toContain('weekly:3');
     expect(await openebsOk(fresh!, 'notify ls')).toContain('127.0.0.1:8099');

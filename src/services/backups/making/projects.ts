@@ -110,7 +110,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
       (type === undefined && (place.kind === 'project files' || place.isOnlyDeclared))
     )
       return { ...place, kind: 'no data' };
-    return { ...place, backup: backupNameOf(name, place), isFile: type === 'file' };
+    return { ...place, backup: backupNameOf(name, place, places), isFile: type === 'file' };
   });
   return {
     description: {
@@ -228,15 +228,19 @@ function noteOn(project: Project, place: Place): string[] {
 /**
  * Returns the name of the backups of a directory or a local volume. It stays the same if Compose replaces an
  * anonymous volume, and it is a valid name for a volume.
+ * @param all the places of the project. The anonymous volumes of a service's replicas have the same key
  */
 export function backupNameOf(
   project: string,
   { key, kind, source }: Pick<Place, 'key' | 'kind' | 'source'>,
+  all: readonly Place[] = [],
 ): string {
   if (kind === 'local volume' && key === source) return source;
   const readable = path
     .basename(key)
     .replaceAll(/[^\w.-]/g, '-')
     .slice(0, 60);
-  return `${project}_${readable}-${createHash('sha256').update(key).digest('hex').slice(0, 6)}`;
+  const name = `${project}_${readable}-${createHash('sha256').update(key).digest('hex').slice(0, 6)}`;
+  const before = all.filter((one) => one.kind === kind && one.key === key && one.source < source).length;
+  return before === 0 ? name : `${name}-${String(before + 1)}`;
 }

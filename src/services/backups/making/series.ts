@@ -53,7 +53,7 @@ export function seriesOfDirectories(
   const proofs = proofsOf(deps, project);
   const isFurther = furtherRepositoriesOf(project).includes(repository.name);
   return project.places.filter(isBackedUpInPlace).map((place) => {
-    const name = backupNameOf(project.name, place);
+    const name = backupNameOf(project.name, place, project.places);
     const origin = { name, lineage: project.lineage, source: project.id };
     const released = summary.releasedDrops?.[name] ?? 0;
     const series = {

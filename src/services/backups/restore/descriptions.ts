@@ -31,8 +31,7 @@ import {
 } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import { publishedImagesOf } from './images.js';
-import type { Placeholder } from './project/placeholders.js';
-import type { ProjectBackup } from './restore-requests.js';
+import type { Placeholder, ProjectBackup } from './restore-requests.js';
 import { backupOptions } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
 
@@ -113,9 +112,9 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
     images: publishedImagesOf({ project: name, containers, deployment }),
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
     gaps: [
-...places.flatMap((place) => gapOf(name, place)?.what ?? []),
-...containers.flatMap((one) => uninheritedOf(one, unnamed)),
-],
+      ...places.flatMap((place) => gapOf(name, place)?.what ?? []),
+      ...containers.flatMap((one) => uninheritedOf(one, unnamed)),
+    ],
     notes: [
       ...places.flatMap(noteOnAbsent),
       ...(objects ? notesOnDefinition({ project: name, containers, deployment }) : []),
@@ -147,7 +146,7 @@ function unnamedVolumesOf({ configuration, objects, places = [] }: ProjectDescri
     const isUnnamed = isAnonymous || (['volume', 'local volume'].includes(kind) && !isNamed(source));
     return isUnnamed && volume !== undefined ? [[source, volume] as const] : [];
   });
-  // The replicas of a service have one backup for such a path, and must not share its volume.
+  // Earlier builds gave the volumes of a service's replicas one name, but they must not share a volume.
   return new Map(pairs.filter((pair) => pair === pairs.find(([, volume]) => volume === pair[1])));
 }
 

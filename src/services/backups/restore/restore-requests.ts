@@ -4,7 +4,6 @@ import type { Deployment } from '../../projects/front.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
 import type { PublishedImage } from './images.js';
-import type { Placeholder } from './project/placeholders.js';
 
 export const restoreRequestShape = z.strictObject({
   repository: z.string().optional(),
@@ -87,6 +86,18 @@ export interface RestoredProject extends Pick<Deployment, 'source' | 'files'> {
   /** The directories of this host in which containers can make links. */
   readonly writablePaths?: readonly string[];
 }
+
+export const placeholderShape = z.strictObject({
+  name: z.string(),
+  service: z.string(),
+  /** Which replica of the service it stands for. */
+  number: z.string(),
+  mounts: z
+    .array(z.strictObject({ volume: z.string(), target: z.string(), isReadOnly: z.boolean() }))
+    .readonly(),
+});
+/** A container of a backup, with those of its volumes that no Compose file names. */
+export type Placeholder = z.infer<typeof placeholderShape>;
 
 /** A volume that belongs at a path of this host. */
 export interface ListedPath {

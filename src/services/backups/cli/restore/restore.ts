@@ -204,7 +204,11 @@ class Restore {
         const targets = [...swapped, ...mounts].map(({ target }) => target);
         const placeholders = choices.all ? [] : backup.placeholders;
         await this.#context.admin
-          .post('/v1/project-restores/check', { project: backup.name, targets, placeholders }, READ_TIMEOUT_MS)
+          .post(
+            '/v1/project-restores/check',
+            { project: backup.name, targets, placeholders },
+            READ_TIMEOUT_MS,
+          )
           .catch((reason: unknown) => {
             if (!choices.dryRun || !(reason instanceof Failure)) throw reason;
             this.#notes.push(`before the restore: ${reason.message}`);

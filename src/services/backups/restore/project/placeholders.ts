@@ -5,11 +5,16 @@
  * which has only these volumes and the labels by which Compose finds it.
  */
 import path from 'node:path';
-import { z } from 'zod';
 import type { Ctx } from '../../../../context.js';
 import { projectFilter } from '../../../../docker/client.js';
 import { NUMBER_LABEL, PROJECT_LABEL } from '../../../../docker/container-labels.js';
-import { isOneOff, isPlaceholder, numberOf, PLACEHOLDER_HASH, serviceOf } from '../../../../docker/container-spec.js';
+import {
+  isOneOff,
+  isPlaceholder,
+  numberOf,
+  PLACEHOLDER_HASH,
+  serviceOf,
+} from '../../../../docker/container-spec.js';
 import { nameOf } from '../../../../docker/containers.js';
 import { HASH_LABEL, isRunning } from '../../../../docker/saved-container.js';
 import type { Container } from '../../../../docker/shapes.js';
@@ -17,20 +22,9 @@ import { AppError } from '../../../../errors.js';
 import { shownNameOf } from '../../../../lib/anonymous-volumes.js';
 import { few, plain } from '../../../../lib/text.js';
 import type { BackupDeps } from '../../deps.js';
-import type { ProjectBackup } from '../restore-requests.js';
+import type { Placeholder, ProjectBackup } from '../restore-requests.js';
 
-const mountShape = z.strictObject({ volume: z.string(), target: z.string(), isReadOnly: z.boolean() });
-type VolumeMount = z.infer<typeof mountShape>;
-
-export const placeholderShape = z.strictObject({
-  name: z.string(),
-  service: z.string(),
-  /** Which replica of the service it stands for. */
-  number: z.string(),
-  mounts: z.array(mountShape).readonly(),
-});
-/** A container of a backup, with those of its volumes that no Compose file names. */
-export type Placeholder = z.infer<typeof placeholderShape>;
+type VolumeMount = Placeholder['mounts'][number];
 
 /** What it prints after `compose start` or `up --no-recreate`. */
 const MESSAGE = 'This container only holds restored volumes. Run: docker compose up -d';
@@ -78,7 +72,9 @@ export async function createPlaceholders(
     const mounts = await usableMounts(ctx, deps, project.name, placeholder.mounts);
     const unusable = placeholder.mounts.filter((one) => !mounts.includes(one));
     if (unusable.length > 0)
-      notes.push(`service ${service} does not get ${describe(unusable)}: it is missing, or another project has it`);
+      notes.push(
+        `service ${service} does not get ${describe(unusable)}: it is missing, or another project has it`,
+      );
 
     const present = await findContainer(ctx, deps, project.name, placeholder);
     if (mounts.length === 0 || (present && hasAll(present, mounts))) continue;

@@ -229,7 +229,15 @@ async function plan(sources: readonly string[]) {
     }),
   );
   const source = { directory: shop, files: [], envFiles: [] };
-  const more = { files: [], volumes: [], images: [], placeholders: [], externalNetworks: [], gaps: [], notes: [] };
+  const more = {
+    files: [],
+    volumes: [],
+    images: [],
+    placeholders: [],
+    externalNetworks: [],
+    gaps: [],
+    notes: [],
+  };
   const project: ProjectBackup = { ...more, name: 'shop', places, source, writablePaths };
   const context = stub<CommandContext>({
     engine: stub<CommandContext['engine']>({ ask: () => Promise.resolve([]) }),

@@ -120,7 +120,10 @@ const deps = stub<BackupDeps>({
   pathMounts: noPathMounts(),
   repositories: fakeRepositories(),
   jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
-  projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)), findState: () => Promise.resolve(null) }),
+  projects: stub({
+    changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)),
+    findState: () => Promise.resolve(null),
+  }),
   engine: stub<BackupDeps['engine']>({
     list: (_ctx, collection) =>
       Promise.resolve(

@@ -471,7 +471,11 @@ describe('a project', () => {
       await readProjectBackup(ctx, { restic, repository: fakeRepository('other'), backup }),
     ).toMatchObject({
       placeholders: [
-        { name: 'shop-app-2', number: '2', mounts: [{ volume: 'anonymous', target: '/random' }, { volume: 'unnamed' }, { volume: converted }] },
+        {
+          name: 'shop-app-2',
+          number: '2',
+          mounts: [{ volume: 'anonymous', target: '/random' }, { volume: 'unnamed' }, { volume: converted }],
+        },
       ],
       gaps: [expect.stringContaining('an empty /unnamed at each update')],
     });

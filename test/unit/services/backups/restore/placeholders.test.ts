@@ -1,8 +1,10 @@
 /** The restore of a project with an anonymous volume, with whole plugins in memory. */
 import { expect, it } from 'vitest';
 import { isPlaceholder, mountsOf } from '../../../../../src/docker/container-spec.js';
+import { readProjectBackup } from '../../../../../src/services/backups/restore/descriptions.js';
 import { composeUp } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
 const [SAVED, NEWER] = ['a'.repeat(64), 'b'.repeat(64)];
@@ -41,23 +43,26 @@ async function startWithOtherVolumes(hosts: BackupPlugins): Promise<void> {
   await composeUp(hosts, { mounts: [`${NEWER}:/data`, 'cache:/cache'], service: { volumes: ['/data'] } });
 }
 
-it.each([RESTORE, RESTORE_ALL])('"%s" leaves a container that Compose finds, and no file', async (command) => {
-  const hosts = await afterLoss();
-  expect(await hosts.openebs(command)).toContain('cd /srv/shop && docker compose up -d');
-  expect([...hosts.disks.one.files.keys()]).toEqual(['/srv/shop/compose.yaml']);
-  expect(mountsIn(hosts)).toEqual([`${SAVED}:/data`]);
-  expect(appOf(hosts)).toMatchObject({ isRunning: false, imageId: 'sha256:own' });
-  expect(appOf(hosts).spec.Labels).toMatchObject({
-    'com.docker.compose.project': 'shop',
-    'com.docker.compose.service': 'app',
-    'com.docker.compose.container-number': '1',
-    'com.docker.compose.oneoff': 'False',
-    'com.docker.compose.config-hash': expect.any(String) as string,
-  });
-  const { id } = appOf(hosts);
-  await hosts.openebs(command);
-  expect(appOf(hosts).id).toBe(id);
-});
+it.each([RESTORE, RESTORE_ALL])(
+  '"%s" leaves a container that Compose finds, and no file',
+  async (command) => {
+    const hosts = await afterLoss();
+    expect(await hosts.openebs(command)).toContain('cd /srv/shop && docker compose up -d');
+    expect([...hosts.disks.one.files.keys()]).toEqual(['/srv/shop/compose.yaml']);
+    expect(mountsIn(hosts)).toEqual([`${SAVED}:/data`]);
+    expect(appOf(hosts)).toMatchObject({ isRunning: false, imageId: 'sha256:own' });
+    expect(appOf(hosts).spec.Labels).toMatchObject({
+      'com.docker.compose.project': 'shop',
+      'com.docker.compose.service': 'app',
+      'com.docker.compose.container-number': '1',
+      'com.docker.compose.oneoff': 'False',
+      'com.docker.compose.config-hash': expect.any(String) as string,
+    });
+    const { id } = appOf(hosts);
+    await hosts.openebs(command);
+    expect(appOf(hosts).id).toBe(id);
+  },
+);
 
 it('takes no placeholder for the project, and backs the project up when it runs', async () => {
   const hosts = await afterLoss('daily:2');
@@ -119,4 +124,41 @@ it('writes the files, but gives no advice to start, if it cannot create the cont
   hosts.dockers.one.images.set('sha256:own', {});
   await hosts.openebs(RESTORE_ALL);
   expect(mountsIn(hosts)).toEqual([`${SAVED}:/data`]);
+});
+
+it('has a backup and a placeholder for the local anonymous volume of each replica', async () => {
+  const hosts = await BackupPlugins.start();
+  const docker = hosts.dockers.one;
+  for (const name of [SAVED, NEWER]) {
+    await docker.create(ctx, 'volumes', name, {});
+    hosts.restic.directories.set(name, { '/file': name });
+  }
+  await composeUp(hosts, { mounts: [`${SAVED}:/data`], service: { volumes: ['/data'] } });
+  const { Image, Labels } = appOf(hosts).spec;
+  await docker.createAsUser(ctx, 'containers', 'shop-app-2', {
+    Image,
+    Labels: { ...Labels, 'com.docker.compose.container-number': '2' },
+    HostConfig: { Binds: [`${NEWER}:/data`] },
+  });
+  await hosts.openebs('project protect shop -o backup=daily:2 -o backup-verify=none');
+  const backups = hosts.restic.stored.map(({ backup }) => backup);
+  const backup = backups.find(({ type }) => type === 'project')!;
+  const open = { restic: hosts.restic, repository: fakeRepository(), backup };
+  const { placeholders } = await readProjectBackup(ctx, open);
+  const volumes = placeholders.flatMap(({ mounts }) => mounts.map(({ volume }) => volume));
+  expect(placeholders.map(({ number }) => number)).toEqual(['1', '2']);
+  expect(backups.filter(({ type }) => type === 'directory').map(({ name }) => name)).toEqual(volumes);
+});
+
+it('refuses a rollback until a placeholder is replaced', async () => {
+  const hosts = await afterLoss();
+  await hosts.openebs(RESTORE);
+  await up(hosts);
+  await hosts.openebs('snapshot create --project shop mine --yes');
+  await hosts.follow(['docker', 'compose', '-p', 'shop', 'down']);
+  await hosts.openebs(RESTORE);
+  const rollBack = () => hosts.openebs('snapshot rollback --project shop --at mine --yes --dry-run');
+  await expect(rollBack()).rejects.toThrow('first run "docker compose up -d"');
+  await up(hosts);
+  expect(await rollBack()).toContain('mine');
 });
