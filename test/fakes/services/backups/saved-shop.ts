@@ -1,7 +1,7 @@
 /** The project `shop` in a real directory, and its backup, which has `saved` where the host has `newer`. */
 import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
-import { dirname, join, relative, resolve } from 'node:path';
+import { basename, dirname, join, relative, resolve } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { DIRECTORY_FILE, PROJECT_FILE } from '../../../../src/services/backups/format.js';
 import type { RestoreCluster } from './restore-cluster.js';
@@ -30,10 +30,12 @@ export const RESTORED_SHOP = {
 /**
  * Its volumes `rows` and `uploads` are missing. Returns its directory.
  * @param mountPaths where volumes were mounted, relative to that directory
+ * @param nested more directories with a backup of their own
  */
 export async function saveShop(
   cluster: RestoreCluster,
   mountPaths: Record<string, string> = { uploads: 'uploads' },
+  nested: readonly string[] = [],
 ): Promise<string> {
   const directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restore-')));
   onTestFinished(() => {
@@ -45,7 +47,8 @@ export async function saveShop(
   }
   const volumes = ['rows', 'uploads'];
   for (const name of volumes) await cluster.backUp({ name, project: 'shop' });
-  for (const name of ['data', 'mail'])
+  const saved = ['data', 'mail', ...nested];
+  for (const name of saved.map((key) => basename(key)))
     await cluster.backUp({ type: 'directory', name, project: 'shop' }, {}, DIRECTORY_FILE);
   const placeOf = (key: string, backup?: string) => ({
     kind: 'directory',
@@ -73,7 +76,7 @@ export async function saveShop(
     images: [],
     volumes,
     objects: { containers: [], networks: [], volumes: [] },
-    places: [placeOf('data', 'data'), placeOf('mail', 'mail'), placeOf('data/cache'), ...mounted],
+    places: [...saved.map((key) => placeOf(key, basename(key))), placeOf('data/cache'), ...mounted],
     lineage: 'a'.repeat(32),
   };
   await cluster.backUp({ type: 'project', name: 'shop', project: 'shop' }, description, PROJECT_FILE);

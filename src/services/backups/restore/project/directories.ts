@@ -59,7 +59,8 @@ export async function restoreDirectory(
           ctx,
           mounted.map(({ volume }) => volume),
         );
-      for (const one of inner) await deps.pathMounts.guard(ctx, path.join(staging.data, one));
+      const guarded = inner.filter((one) => !getsGuardLater(deps, operation, directory, one));
+      for (const one of guarded) await deps.pathMounts.guard(ctx, path.join(staging.data, one));
       // A move or a failed restore leaves a guard, which no rename can replace.
       if (kind === 'directory') await deps.pathMounts.unguard(ctx, target);
     });
@@ -101,6 +102,23 @@ function innerPathsOf(
   return [...new Set(all)]
     .filter((one) => one !== target && isWithin(one, target))
     .map((one) => path.relative(target, one));
+}
+
+/**
+ * True if a path gets its guard with an inner directory. An earlier guard would pass for former files of
+ * that directory, and be set aside. A volume that has the path already needs its guard in any case.
+ */
+function getsGuardLater(
+  { pathMounts }: BackupDeps,
+  { parameters }: Running,
+  { target }: AgreedDirectory,
+  relative: string,
+): boolean {
+  const file = path.join(target, relative);
+  const inner = parameters.directories.filter((one) => !one.fillsIn && one.target.startsWith(`${target}/`));
+  return (
+    inner.some((one) => isWithin(file, one.target)) && !pathMounts.all().some((one) => one.path === file)
+  );
 }
 
 /** An earlier attempt may have set the target aside. No later restore looks there, so the error names it. */

@@ -1,7 +1,7 @@
 /** How a restore gives volumes their paths back. Only the guards and the mounts are in memory. */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { RestoreCluster } from '../../../../fakes/services/backups/restore-cluster.js';
 import { filesIn, RESTORE_SHOP, saveShop } from '../../../../fakes/services/backups/saved-shop.js';
@@ -144,6 +144,17 @@ describe('a forged backup', () => {
     expect(await cluster.restore(RESTORE_SHOP)).toMatchObject({ exitCode: 1 });
     expect([...cluster.world.guards]).toEqual([]);
   });
+});
+
+it('guards a path only in the innermost restored directory, which has nothing to set aside then', async () => {
+  shop = await saveShop(cluster, { rows: 'mail/inner/rows' }, ['mail/inner']);
+  const guard = vi.spyOn(cluster.plugin('one').pathMounts, 'guard');
+  expect(await cluster.restore(RESTORE_SHOP)).toMatchObject({ exitCode: 0 });
+  const staged = guard.mock.calls.flatMap(
+    ([, path]) => /\.openebs-restore-[^/]*\/(.*)/.exec(path)?.[1] ?? [],
+  );
+  expect(staged).toEqual(['data/rows']);
+  expect(seenAt('mail/inner/rows')).toBe('saved');
 });
 
 describe('a restored directory', () => {
