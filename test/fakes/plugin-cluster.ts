@@ -137,10 +137,15 @@ export class PluginCluster extends UndoCluster implements Hosts {
     vi.setSystemTime(Date.now() + hours * 3_600_000);
   }
 
-  /** Lets host one check its schedules, or the one with this `what`, as it does each minute. */
-  async runSchedules(only?: string): Promise<void> {
-    for (const schedule of this.#services.get('one')!.flatMap(({ schedules = [] }) => schedules))
-      if (only === undefined || schedule.what === only) await this.checkSchedule('one', schedule);
+  /** Lets a host check its schedules, or the one with this `what`, as it does each minute. */
+  async runSchedules(only?: string, node: Node = 'one'): Promise<void> {
+    for (const schedule of this.#services.get(node)!.flatMap(({ schedules = [] }) => schedules))
+      if (only === undefined || schedule.what === only) await this.checkSchedule(node, schedule);
+  }
+
+  /** Returns what a service of a host offers to the others. */
+  apiOf<Api>(node: Node, plugin: ServicePlugin<Api>): Api {
+    return this.#services.get(node)![this.plugins().indexOf(plugin)]!.api as Api;
   }
 
   /** Lets a host run its regular task with this name. */

@@ -17,6 +17,7 @@
  *   has the password can add one, so it never keeps a user from a backup.
  * - The backup of a volume has lost its files if it is far smaller than its tag `former-bytes=N` says.
  * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
+ * - The tag `recovered=CLUSTER/N` says how often the cluster that has made a backup was recovered.
  * - `setup` in a description has the other repositories and the notifications, with their secrets.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
@@ -152,6 +153,7 @@ const tagValue = z.string().regex(/^[^,]{0,255}$/);
 const MAX_EMPTIED_TAGS = 40;
 const healthShape = z.enum(['working', 'broken', 'unknown']);
 const timeShape = z.iso.datetime();
+const recoveredShape = z.object({ cluster: tagValue, incarnation: z.int() });
 
 export const identityShape = z.object({
   type: z.enum(['volume', 'project', 'directory']),
@@ -202,6 +204,8 @@ export const identityShape = z.object({
   formerBytes: z.int().optional(),
   /** Only for the files of a project: it has several repositories, which get their backups side by side. */
   isOneOfSeveral: z.literal(true).optional(),
+  /** Only after a recovery of its cluster (making/recoveries.ts). */
+  recovered: recoveredShape.optional(),
 });
 /** Says what a backup contains, and why it was made. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -304,7 +308,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
       'invalid_argument',
       `a record gives the backup of ${identity.name} an invalid tag: find out who has written it to etcd`,
     );
-  const { type, lineage, run, upload, kind, project, periods, sequence, due, source } = identity;
+  const { type, lineage, run, upload, kind, project, periods, sequence, due, source, recovered } = identity;
   const values = {
     type,
     lineage,
@@ -321,6 +325,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
     'rolled-back': identity.rolledBack,
     emptied: identity.emptied,
     'former-bytes': identity.formerBytes,
+    recovered: recovered && `${recovered.cluster}/${String(recovered.incarnation)}`,
   };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
@@ -345,6 +350,8 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   const health = healthShape.safeParse(valueOf('health')).data;
   const rolledBack = valueOf('rolled-back');
   const formerBytes = z.int().safeParse(Number(valueOf('former-bytes'))).data;
+  const [cluster, incarnation] = valueOf('recovered')?.split('/') ?? [];
+  const recovered = recoveredShape.safeParse({ cluster, incarnation: Number(incarnation) }).data;
   const [emptied, ...moreEmptied] = tags.flatMap((tag) => /^emptied=(.*)/.exec(tag)?.[1] ?? []);
   const parsed = identityShape.safeParse({
     type,
@@ -366,6 +373,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(emptied && { emptied }),
     ...(formerBytes !== undefined && { formerBytes }),
     ...(moreEmptied.length > 0 && { moreEmptied }),
+    ...(recovered && { recovered }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
     ...(tags.includes(SEVERAL_TAG) && { isOneOfSeveral: true }),
   });

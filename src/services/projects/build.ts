@@ -1,6 +1,7 @@
 /** Connects the interface `Projects` to the parts of this service. */
 import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
+import { withRestoreTime } from './hosts/restores.js';
 import { observeObjects, observeProject } from './observation.js';
 import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
 import { findNeighbours } from './rollback/neighbours.js';
@@ -41,7 +42,8 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
       (await store.list(name)).manifests.filter(({ state }) => state === 'complete'),
     neighboursOf: (ctx, name) => findNeighbours(ctx, deps, name),
     findState: (name) => store.findState(name),
-    changeState: (ctx, name, change) => tracker.change(ctx, name, change),
+    changeState: (ctx, name, change) =>
+      tracker.change(ctx, name, (now) => withRestoreTime(deps, now, change(now))),
     isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),
 
     packFiles: (ctx, name, containers) => packComposeFiles(ctx, deps, name, containers),

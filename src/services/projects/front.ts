@@ -4,7 +4,7 @@ export { plugin as projectsPlugin } from './plugin.js';
 export type { Projects } from './projects.js';
 
 // The model.
-export { type ProjectRecord, volumesOf } from './hosts/records.js';
+export { type ProjectRecord, successorOf, volumesOf } from './hosts/records.js';
 export {
   type Definition,
   definitionShape,

@@ -9,7 +9,7 @@ import { findLongHold } from '../snapshots/front.js';
 import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
 import { describeFailedUpdate, describeFailure } from './health/finding.js';
-import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
+import { ownerOf, type ProjectRecord, type ProjectRecords, successorOf, volumesOf } from './hosts/records.js';
 import { aboutPlace, describePlace, gapOf, isLeftBehind } from './places/place.js';
 import { describeLosses, findLosses } from './losses/findings.js';
 import { keptUpdatesOf } from './model/kept-updates.js';
@@ -176,12 +176,15 @@ export class ProjectReports {
       });
   }
 
-  #problemsOfCopy({ hasContainers, name, node, protection }: ProjectRecord, owner: ProjectRecord): Finding[] {
+  #problemsOfCopy(record: ProjectRecord, owner: ProjectRecord): Finding[] {
+    const { hasContainers, name, node, protection } = record;
     const [here, there] = [this.#records.nodeName(node), this.#records.nodeName(owner.node)];
     const stray = wrong(
       'project-stray-copy',
       `project ${name}`,
-      `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
+      successorOf(record, [owner])
+        ? `host ${there} has restored it while host ${here} was away, so the copy on host ${here} gets no backups`
+        : `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
       advice`on host ${here}: ${command`docker compose -p ${name} down`}`,
     );
     const protect = onHost(there, command`docker openebs project protect ${name}`);

@@ -513,10 +513,10 @@ function newState(): ProjectState {
 }
 
 function succeeding(
-  { generation = 0, id, lineage, protection, rolledBack }: ProjectRecord,
+  { generation = 0, id, lineage, protection, rolledBack, restoredAloneAt }: ProjectRecord,
   own: ProjectState,
 ): ProjectState {
-  return { ...own, id, lineage, protection, rolledBack, generation: generation + 1 };
+  return { ...own, id, lineage, protection, rolledBack, restoredAloneAt, generation: generation + 1 };
 }
 
 function summaryOf(
@@ -532,6 +532,7 @@ function summaryOf(
     id,
     lineage,
     generation,
+    restoredAloneAt: state.restoredAloneAt,
     protection,
     rolledBack,
     snapshotSkip,

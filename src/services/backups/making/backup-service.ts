@@ -7,7 +7,13 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import { checkpointOf } from '../../../operations/operation.js';
-import { isProjectName, parseProjectName, volumesOf } from '../../projects/front.js';
+import {
+  isProjectName,
+  parseProjectName,
+  type ProjectRecord,
+  successorOf,
+  volumesOf,
+} from '../../projects/front.js';
 import { changeSummary } from '../projects/summaries.js';
 import { requireVolume } from '../../../volumes/lookup.js';
 import { runningController } from '../../snapshots/front.js';
@@ -180,7 +186,8 @@ export class BackupService {
         node: runningController(this.#deps, await requireVolume(ctx, this.#deps, { name })),
         volumes: [name],
       };
-    const located = await this.#locateProject(ctx, parseProjectName(name));
+    this.#rejectIfOutdated(parseProjectName(name));
+    const located = await this.#locateProject(ctx, name);
     const { node, records, config, projects } = this.#deps;
     // Only the admin socket gets here, so root on this host has named the project.
     if (located.node === node && located.hasContainers)
@@ -188,6 +195,17 @@ export class BackupService {
     if (located.node === node || located.volumes.length > 0 || located.isFollowed || config.clusterApi)
       return located;
     const text = `project ${name} has no openebs volumes, so only root on its host can ask for its files: run the command on host ${records.nodeName(located.node)}`;
+    throw new AppError('conflict', text);
+  }
+
+  /** A backup of the other copy instead would make the user believe that the data here is saved. */
+  #rejectIfOutdated(name: string): void {
+    const { node, projects, records } = this.#deps;
+    const isOwn = (one: ProjectRecord) => one.node === node && one.name === name;
+    const stray = projects.owners().some(isOwn) ? undefined : projects.known().find(isOwn);
+    const successor = stray && successorOf(stray, projects.known());
+    if (successor === undefined) return;
+    const text = `host ${records.nodeName(successor.node)} has restored project ${name} while this host was away, so the data here is outdated: run the command there`;
     throw new AppError('conflict', text);
   }
 

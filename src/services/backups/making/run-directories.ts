@@ -16,6 +16,7 @@ import {
 import { runCommand, runPostCommands } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
+import { recoveryMarkOf } from './recoveries.js';
 import type { RunState } from './run-state.js';
 import { groupsOf, mayBeCausedByPlace, saveGroup } from './sharing.js';
 import { withContainerLock } from './container-lock.js';
@@ -81,7 +82,7 @@ async function uploadGroup(
     const places = description.places ?? [];
     const openers = group.map((place) => {
       const own = { type: 'directory', name: place.backup, ...positionOf?.(place.backup) } as const;
-      const identity = { ...common, ...own, project: description.name, health };
+      const identity = { ...common, ...own, project: description.name, health, ...recoveryMarkOf(run.deps) };
       return directoryOpener(run.deps, { identity, place, project, places, findOwnPaths });
     });
     const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress);

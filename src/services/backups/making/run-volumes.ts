@@ -25,6 +25,7 @@ import { Losses } from './emptied.js';
 import { prepareContainers, resumeContainers, usingHostsOf } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
+import { recoveryMarkOf } from './recoveries.js';
 import type { Listing, RunState } from './run-state.js';
 import { groupsOf, mayBeCausedByPlace } from './sharing.js';
 import { withContainerLock } from './container-lock.js';
@@ -178,6 +179,7 @@ async function describeCopy(
     ...tags,
     project,
     ...run.failureMark,
+    ...recoveryMarkOf(run.deps),
   };
   return { key, node, repository, identity, docker };
 }

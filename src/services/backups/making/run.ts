@@ -16,6 +16,7 @@ import { describeSetup } from '../restore/setup.js';
 import type { VolumeBackup } from '../watch/reports.js';
 import { Losses } from './emptied.js';
 import { type ReadProject, readProject } from './projects.js';
+import { recoveryMarkOf, rejectIfSuperseded } from './recoveries.js';
 import { type PositionOf, releaseDirectories, uploadDirectories } from './run-directories.js';
 import type { Listing, RunState } from './run-state.js';
 import { releaseVolumes, type RunVolume, uploadVolumes } from './run-volumes.js';
@@ -99,6 +100,8 @@ async function uploadAll(ctx: Ctx, run: RunState, choice: RunChoice): Promise<vo
   const { volumes, positionOf } = choice;
   const { project, repository } = run.operation.parameters;
   const listing = choice.earlier ? Promise.resolve(choice.earlier) : listMeanwhile(ctx, run);
+  const subject = { project, volumes: volumes.map(({ key }) => key) };
+  await rejectIfSuperseded(run.deps, subject, listing);
   const read = project === undefined ? null : await readUnlessFailing(ctx, run, project, listing);
   await run.note(ctx, read?.notes ?? []);
   if (volumes.length === 0 && read?.inspected === null)
@@ -137,10 +140,10 @@ async function uploadAll(ctx: Ctx, run: RunState, choice: RunChoice): Promise<vo
   const reported = volumes.map(({ key }, index): VolumeBackup => {
     return { volume: key, backup: { id: uploaded[index]?.id ?? '', repository, at: takenAt } };
   });
-  const subject = `${project ?? volumes[0]?.key.name ?? ''}${files?.isOneOfSeveral ? ` in repository ${repository}` : ''}`;
+  const what = `${project ?? volumes[0]?.key.name ?? ''}${files?.isOneOfSeveral ? ` in repository ${repository}` : ''}`;
   await run.deps.reports.backedUp(
     ctx,
-    subject,
+    what,
     reported.filter(({ volume }) => run.isInRecordOf(volume)),
   );
 }
@@ -213,6 +216,7 @@ async function uploadProject(
       ...emptiedTagsOf(emptied),
       ...(repositoryNamesOf(inspected?.state.protection).length > 1 && { isOneOfSeveral: true }),
       ...run.failureMark,
+      ...recoveryMarkOf(run.deps),
     },
     files: filesOfProject({
       ...description,

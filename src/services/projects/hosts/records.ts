@@ -92,12 +92,14 @@ export function ownerOf(
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
   if (!mountsVolume(record)) return lastAdopterOf(record, all) ?? restoredCopyOf(record, all);
+  const successor = successorOf(record, all);
   const volumes = volumesOf(record).flatMap((name) => records.readableVolume(name) ?? []);
   const using = volumes.flatMap((volume) => records.usedBy(volume) ?? []);
   const users = using.length > 0 ? using : volumes.map(({ lastUse }) => lastUse?.node);
-  return users.includes(record.node)
-    ? undefined
-    : copiesOf(record, all).find(({ node }) => users.includes(node));
+  if (!users.includes(record.node))
+    return copiesOf(record, all).find(({ node }) => users.includes(node)) ?? successor;
+  // A host that returns still uses the volumes that were left out of the backups.
+  return successor && users.includes(successor.node) ? successor : undefined;
 }
 
 /**
@@ -117,19 +119,37 @@ function lastAdopterOf(
 }
 
 /**
- * A lost host that returns has outdated data, which must not become the newest backup. While it has
- * containers, the other one may be only a test. A restore renews `since`.
+ * A lost host that returns has outdated data, which must not become the newest backup. A user who prefers that
+ * data removes the containers of the successor. Any other copy may be only a test, so it counts only while
+ * this one has no containers. A restore renews `since`.
  */
-function restoredCopyOf(
-  { hasContainers, id, lineage, name, node, protection }: ProjectRecord,
-  all: readonly ProjectRecord[],
-): ProjectRecord | undefined {
+function restoredCopyOf(record: ProjectRecord, all: readonly ProjectRecord[]): ProjectRecord | undefined {
+  const { hasContainers, protection } = record;
+  const successor = successorOf(record, all);
+  if (successor && (successor.hasContainers || !hasContainers)) return successor;
   if (hasContainers || protection === undefined) return undefined;
-  return all
-    .filter(
-      (other) => other.node !== node && other.name === name && other.lineage === lineage && other.id !== id,
-    )
-    .find((other) => (other.protection?.since ?? '') > protection.since);
+  return relativesOf(record, all).find(
+    (other) =>
+      (other.protection?.since ?? '') > protection.since && successorOf(other, [record]) === undefined,
+  );
+}
+
+/** Returns the copy that another host has restored while the host of this protected project was away. */
+export function successorOf(record: ProjectRecord, all: readonly ProjectRecord[]): ProjectRecord | undefined {
+  if (record.protection === undefined) return undefined;
+  return relativesOf(record, all).find(
+    ({ restoredAloneAt = '' }) => restoredAloneAt > (record.restoredAloneAt ?? ''),
+  );
+}
+
+/** Returns the projects of other hosts that were restored from its backups, and the one that it came from. */
+function relativesOf(
+  { id, lineage, name, node }: ProjectRecord,
+  all: readonly ProjectRecord[],
+): ProjectRecord[] {
+  return all.filter(
+    (other) => other.node !== node && other.name === name && other.lineage === lineage && other.id !== id,
+  );
 }
 
 /** Returns the copy that the project has reached last. */

@@ -94,6 +94,8 @@ export const projectStateShape = z.object({
   lineage: hexId,
   /** Counts how often the project has changed its host. The highest number marks its newest protection. */
   generation: z.int().positive().optional(),
+  /** When it was last restored while no other host that answers had it (hosts/restores.ts). RFC 3339. */
+  restoredAloneAt: z.string().optional(),
   protection: protectionShape.optional(),
   /** The last times that the user has taken back by a rollback or a restore, the oldest first. */
   rolledBack: z.array(spanShape).optional(),

@@ -39,6 +39,28 @@ it('is not its own earlier record', () => {
   expect(ownerOf(stub<VolumeRecords>({}), record, [recordOn('one')])).toBeUndefined();
 });
 
+it('is the one that has taken a project with volumes over, unless only the returned host uses them', () => {
+  const places = ['db', 'cache'].map((source) => stub<Place>({ kind: 'volume', source, mounts: [stub({})] }));
+  const protection = stub<Protection>({ since: '' });
+  const returned = recordOn('one', { places, protection });
+  const restored = recordOn('two', {
+    places,
+    protection,
+    id: 'new',
+    restoredAloneAt: '2026-12-24T00:00:00.000Z',
+  });
+  const hostsIf = (users: Record<string, string>) => {
+    const records = stub<VolumeRecords>({
+      readableVolume: (name) => stub({ name, lastUse: undefined }),
+      usedBy: ({ name }) => users[name] ?? null,
+    });
+    return [returned, restored].map((one) => (ownerOf(records, one, [returned, restored]) ?? one).node);
+  };
+  expect(hostsIf({})).toEqual(['two', 'two']);
+  expect(hostsIf({ db: 'two', cache: 'one' })).toEqual(['two', 'two']);
+  expect(hostsIf({ db: 'one' })).toEqual(['one', 'one']);
+});
+
 it('is the one that has restored the project, once the returned host has removed its containers', () => {
   const since = (day: string) => ({
     protection: stub<Protection>({ since: `2026-12-${day}T00:00:00.000Z` }),
