@@ -210,7 +210,13 @@ export class OwnCluster {
     if (incarnation === null) return;
     const endpoints = [urlOf(advertise ?? '127.0.0.1', this.port)];
     const now = this.#membership.current;
-    await this.#membership.save({ ...now, endpoints, incarnation, change: recovery.rescue });
+    await this.#membership.save({
+      ...now,
+      endpoints,
+      incarnation,
+      recovery: undefined,
+      change: recovery.rescue,
+    });
     this.#etcd.moveTo(endpoints);
   }
 

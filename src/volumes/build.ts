@@ -296,8 +296,7 @@ function buildCeph(
     ceph,
     jobs,
     node,
-    requireOwned: (caller, pool) =>
-      new Ownership(ceph, pool).require(caller, records.clusterId(), records.incarnation()),
+    requireOwned: (caller, pool) => new Ownership(ceph, pool).require(caller, records.side()),
     isAttached: (id) => records.holder(id) !== undefined,
   });
   return { ceph, cephKind: { ...kind, has: (name) => records.cephPools.has(name) } };

@@ -95,7 +95,8 @@ export class ModelRbd {
       jobs: this.jobs,
       node,
       isAttached: (volumeId) => this.attached.has(volumeId),
-      requireOwned: (caller, pool) => new Ownership(this.ceph, pool).require(caller, 'ours', 0),
+      requireOwned: (caller, pool) =>
+        new Ownership(this.ceph, pool).require(caller, { cluster: 'ours', incarnation: 0 }),
     }).of(name);
   }
 
@@ -304,6 +305,7 @@ export function createRadosObjects(): { objects: Map<string, string>; run: Ceph[
   const objects = new Map<string, string>();
   const run: Ceph['run'] = (_ctx, _pool, [, , , verb, name = ''], options) => {
     if (verb === 'put') objects.set(name, String(options?.input));
+    if (verb === 'append') objects.set(name, `${objects.get(name) ?? ''}${String(options?.input)}`);
     const found = objects.get(name);
     if (verb === 'rm') objects.delete(name);
     const stderr = found === undefined ? `error getting docker/${name}: (2) No such file or directory` : '';

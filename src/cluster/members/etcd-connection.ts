@@ -6,7 +6,7 @@ import { keys } from '../state/keys.js';
 import type { MemberList } from '../state/members.js';
 import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
-import { type SavedMembership, isLoopbackUrl } from './membership.js';
+import { type Membership, type SavedMembership, isLoopbackUrl } from './membership.js';
 
 export interface ConnectionDeps {
   readonly etcd: Pick<EtcdState, 'moveTo'>;
@@ -17,6 +17,12 @@ export interface ConnectionDeps {
   readonly knownUrls: () => readonly string[];
 }
 
+/** What an etcd says of itself. */
+export type Incarnation = Pick<Membership, 'incarnation' | 'recovery'>;
+
+/** Lower than that of any etcd which this host may use. */
+const UNUSABLE: Incarnation = { incarnation: -1 };
+
 /**
  * After this number of attempts without a majority, this host also tries all hosts that it has ever known.
  */
@@ -26,7 +32,7 @@ const RECORD_MS = 5000;
 /**
  * Chooses the etcd members to which this host sends its requests. After a recovery, members of the old etcd
  * may still form a majority and answer. This host recognizes them by the incarnation that etcd stores, and
- * never goes back to a lower one.
+ * never goes back to a lower one. Nor does it go over to the etcd of another recovery with the same number.
  */
 export class EtcdConnection {
   readonly #deps: ConnectionDeps;
@@ -40,22 +46,27 @@ export class EtcdConnection {
     return this.#deps.membership.current.incarnation;
   }
 
-  async readIncarnation(ctx: Ctx, state = this.#deps.state): Promise<number> {
+  async readIncarnation(ctx: Ctx, state = this.#deps.state): Promise<Incarnation> {
     const entry = await state.get(withDeadline(ctx, RECORD_MS), keys.cluster);
-    return entry === null ? 0 : (records.cluster.decode(entry.key, entry.value).incarnation ?? 0);
+    if (entry === null) return { incarnation: 0 };
+    const { incarnation = 0, recovery } = records.cluster.decode(entry.key, entry.value);
+    const own = this.#deps.membership.current;
+    const isRival = incarnation === own.incarnation && recovery !== (own.recovery ?? recovery);
+    return isRival ? UNUSABLE : { incarnation, recovery };
   }
 
   /**
    * Switches to these members and saves them. From then on this host rejects an etcd with a lower
    * incarnation.
    */
-  async follow(endpoints: readonly string[], incarnation: number): Promise<void> {
+  async follow(endpoints: readonly string[], { incarnation, recovery }: Incarnation): Promise<void> {
     this.#failures = 0;
     const { etcd, membership } = this.#deps;
     const now = membership.current;
     etcd.moveTo(endpoints);
-    if (endpoints.join() === now.endpoints.join() && incarnation === now.incarnation) return;
-    await membership.save({ ...now, endpoints, incarnation });
+    const isSameEtcd = incarnation === now.incarnation && recovery === now.recovery;
+    if (isSameEtcd && endpoints.join() === now.endpoints.join()) return;
+    await membership.save({ ...now, endpoints, incarnation, recovery });
   }
 
   /** Tries more endpoints, because no majority answers. */
@@ -76,9 +87,9 @@ export class EtcdConnection {
     const answers = await Promise.all(
       urls.map(async (url) => {
         const state = connectTo(url);
-        const found = await this.readIncarnation(ctx, state).catch(() => -1);
+        const found = await this.readIncarnation(ctx, state).catch(() => UNUSABLE);
         await state.close();
-        return found >= incarnation ? [url] : [];
+        return found.incarnation >= incarnation ? [url] : [];
       }),
     );
     const endpoints = answers.flat().toSorted();

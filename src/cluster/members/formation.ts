@@ -16,7 +16,7 @@ import { createManagerLock } from './manager-lock.js';
 import type { MemberContainer } from './member-container.js';
 import { MemberRestart } from './member-restart.js';
 import { createRestartLock } from './restart-lock.js';
-import { type ConnectionDeps, voterUrlsOf, EtcdConnection } from './etcd-connection.js';
+import { type ConnectionDeps, voterUrlsOf, EtcdConnection, type Incarnation } from './etcd-connection.js';
 import { Observation, type ObservationDeps, type ObservedCluster } from './observation.js';
 import { planMembers } from './plan.js';
 import { roleOf, reportOf, type FormationView } from './formation-view.js';
@@ -186,16 +186,16 @@ export class Formation {
   async #updateMembers(ctx: Ctx): Promise<boolean> {
     const { observation } = this.#manager;
     let list = await this.#list(ctx);
-    const incarnation = await this.#checkIncarnation(ctx);
-    if (incarnation > this.#connection.incarnation) {
+    const found = await this.#checkIncarnation(ctx);
+    if (found.incarnation > this.#connection.incarnation) {
       // The endpoints include members of the old and the new etcd, so the list may be from the old one. Read
       // it again.
-      await this.#connection.requireIncarnation(ctx, incarnation);
+      await this.#connection.requireIncarnation(ctx, found.incarnation);
       list = await this.#list(ctx);
       await this.local.retireIfReplaced(ctx, list);
     }
     const endpoints = voterUrlsOf(list);
-    if (endpoints) await this.#connection.follow(endpoints, incarnation);
+    if (endpoints) await this.#connection.follow(endpoints, found);
     // Even if this host cannot update its own member, it still manages the others.
     const failure = await this.local.follow(ctx, list).then(
       () => null,
@@ -233,10 +233,10 @@ export class Formation {
    * After a recovery, members of the old etcd may still form a majority. Then this switches to the new etcd,
    * and throws.
    */
-  async #checkIncarnation(ctx: Ctx): Promise<number> {
+  async #checkIncarnation(ctx: Ctx): Promise<Incarnation> {
     const found = await this.#connection.readIncarnation(ctx);
     const known = this.#connection.incarnation;
-    if (found >= known) return found;
+    if (found.incarnation >= known) return found;
     await this.#connection.requireIncarnation(ctx, known);
     throw new AppError(
       'conflict',

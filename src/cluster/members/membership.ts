@@ -21,6 +21,8 @@ const shape = z.object({
    * Grows with each recovery. If two etcds claim to be this cluster, the one with the higher number is right.
    */
   incarnation: z.int().nonnegative(),
+  /** As in the record of the cluster, once this host has read it there. */
+  recovery: z.string().optional(),
   /** ID of the last recovery that this host carried out. */
   change: z.string().optional(),
 });

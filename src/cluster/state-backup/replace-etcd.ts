@@ -9,6 +9,7 @@
  * - The new etcd has its own member IDs, cluster token and log. Hosts with the old etcd switch to the new one
  *   because of its higher incarnation.
  */
+import { randomUUID } from 'node:crypto';
 import { cp, mkdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
@@ -169,7 +170,7 @@ export async function loadStateBackup(
     await Promise.all(puts.map((put) => state.transact(limited, { if: [], then: [put] })));
   }
   const [, value = ''] = entries.find(([key]) => key === keys.cluster) ?? [];
-  const record = { ...records.cluster.decode(keys.cluster, value), incarnation };
+  const record = { ...records.cluster.decode(keys.cluster, value), incarnation, recovery: randomUUID() };
   // Also replaces an old record: a host that has not noticed the recovery may have restored it
   // (cluster/state/same-cluster.ts).
   await state.transact(limited, {

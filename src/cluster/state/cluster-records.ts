@@ -27,6 +27,8 @@ export const clusterRecords = {
      * Each recovery adds one. If two etcds claim to be this cluster, the one with the higher number is valid.
      */
     incarnation: z.int().nonnegative().optional(),
+    /** Random. If two hosts have recovered the cluster at once, only this tells their etcds apart. */
+    recovery: z.string().optional(),
   }),
   formation: codec('formation', {
     /** Number of voters, if there are enough hosts. */

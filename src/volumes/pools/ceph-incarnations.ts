@@ -2,7 +2,7 @@
  * Keeps a lost host away from Ceph after `cluster recover`. If it returns and does not reach the survivor,
  * its own etcd says that the survivor is dead. It would take the survivor's volumes over, and blocklist their
  * writers. So the survivor marks each Ceph pool with its incarnation, and a host with an earlier one attaches
- * nothing.
+ * nothing. If both have run `cluster recover`, the first that marks a pool keeps it.
  */
 import type { Ctx } from '../../context.js';
 import type { Access } from '../../dataplane/access/access.js';
@@ -47,7 +47,7 @@ export class CephIncarnations {
     void records.cache.synced.then(markAll);
   }
 
-  /** Each new device begins with a fence. That now throws `conflict` if a later incarnation has the pool. */
+  /** Each new device begins with a fence. That now throws `conflict` if another side has the pool. */
   guard(access: Required<Access>): Required<Access> {
     return {
       ...access,
@@ -68,7 +68,8 @@ export class CephIncarnations {
   /** A host that a user has removed is not missing any more, but it may have recovered the cluster. */
   #situation(): string {
     const { records } = this.#deps;
-    return [records.incarnation(), ...records.nodes().toSorted()].join(' ');
+    const { incarnation, recovery } = records.side();
+    return [incarnation, recovery, ...records.nodes().toSorted()].join(' ');
   }
 
   async #awaitCheck(ctx: Ctx, pool: string): Promise<void> {
@@ -81,14 +82,12 @@ export class CephIncarnations {
 
   #check(name: string): Promise<void> {
     const { ceph, records } = this.#deps;
-    const [pool, cluster, incarnation] = [ceph.find(name), records.clusterId(), records.incarnation()];
-    if (pool === undefined || cluster === null) return Promise.resolve();
+    const [pool, side] = [ceph.find(name), records.side()];
+    if (pool === undefined || side.cluster === null) return Promise.resolve();
     const situation = this.#situation();
     return this.#checks.run(`${name} ${situation}`, async () => {
       this.#confirmed.delete(name);
-      const mark = new Ownership(ceph, pool);
-      const marked = await mark.rejectIfSuperseded(this.#life, cluster, incarnation);
-      if (marked < incarnation) await mark.writeIncarnation(this.#life, cluster, incarnation);
+      await new Ownership(ceph, pool).claim(this.#life, side);
       this.#confirmed.set(name, situation);
     });
   }

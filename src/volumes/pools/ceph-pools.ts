@@ -44,7 +44,7 @@ export interface CephPoolsDeps {
 
 export const cephPoolRequestShape = cephPoolShape.extend({
   isDefault: z.boolean().optional(),
-  /** Takes the pool although another cluster has marked it, or a later incarnation of this one. */
+  /** Takes the pool although another cluster has marked it, or another side of this one. */
   force: z.boolean().optional(),
 });
 /** What `pool create` has found in Ceph's files. */
@@ -179,7 +179,7 @@ export class CephPools {
     const { ceph, records } = this.#deps;
     const mark = new Ownership(ceph, pool);
     await mark.acquire(ctx, this.#cluster());
-    if (force) await mark.writeIncarnation(ctx, this.#cluster(), records.incarnation());
+    if (force) await mark.seize(ctx, records.side());
   }
 
   /**
@@ -276,7 +276,7 @@ export class CephPools {
    */
   async remove(ctx: Ctx, name: string, force = false): Promise<string> {
     const { ceph, records } = this.#deps;
-    const [record, cluster] = [this.#known(name), this.#cluster()];
+    const [record, side] = [this.#known(name), { ...records.side(), cluster: this.#cluster() }];
     const check = (volumes: readonly VolumeRecord[]) => {
       const own = volumes.filter((volume) => isIn(volume, name));
       rejectIfUsed(
@@ -289,11 +289,9 @@ export class CephPools {
     await repeat(name, () => records.cephPools.delete(ctx, name, check));
     if (!record) return '';
     const mark = new Ownership(ceph, cephPoolOf(record));
-    await mark
-      .release(withDeadline(ctx, RELEASE_MS), cluster, records.incarnation())
-      .catch((err: unknown) => {
-        ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
-      });
+    await mark.release(withDeadline(ctx, RELEASE_MS), side).catch((err: unknown) => {
+      ctx.log.warn({ pool: name, err }, "cannot remove this cluster's mark from the RBD pool");
+    });
     return `RBD pool ${sourceOf(record)} and user client.${record.user} stay in Ceph`;
   }
 
@@ -438,11 +436,7 @@ export class CephPools {
 
   #checkHere(pool: CephPoolRecord): Promise<CephHealth> {
     const { ceph, records } = this.#deps;
-    const known = {
-      cluster: records.clusterId(),
-      incarnation: records.incarnation(),
-      stalled: this.#stalledVolumes(pool.name),
-    };
+    const known = { ...records.side(), stalled: this.#stalledVolumes(pool.name) };
     const check =
       this.#checks.get(pool.name) ??
       checkHealth(this.#life, ceph, cephPoolOf(pool), known).finally(() => this.#checks.delete(pool.name));

@@ -1,4 +1,5 @@
 /** Reads the volume records from this host's cache, which also works while etcd is unavailable. */
+import type { ClusterSide } from '../../dataplane/pools/ceph/client/ownership.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { Codec } from '../../cluster/state/codec.js';
 import {
@@ -166,6 +167,12 @@ export class KnownVolumes {
   /** Grows with each recovery, after which the records may be older than they were. */
   incarnation(): number {
     return this.#read(records.cluster, keys.cluster)?.incarnation ?? 0;
+  }
+
+  /** Tells these records from others of the same cluster, after a recovery. */
+  side(): ClusterSide {
+    const { id = null, incarnation = 0, recovery } = this.#read(records.cluster, keys.cluster) ?? {};
+    return { cluster: id, incarnation, recovery };
   }
 
   targetsOn(node: string): TargetRecord[] {

@@ -57,6 +57,12 @@ it('it takes, writes and deletes nothing there, says why, and follows the surviv
   expect((await openebs(lost, 'volume rm --now idle')).stderr).toContain('idle cannot be removed now');
   expect(await inside(survivor, 'app', 'echo on >/data/word; sync /data/word; cat /data/word')).toBe('on');
 
+  // Both sides now have the same incarnation.
+  await openebsOk(lost, 'cluster recover --yes');
+  expect((await tryOn(lost, 'idle', 'echo lost >/data/word')).stderr).toContain(REFUSAL);
+  expect((await openebs(lost, 'status')).stdout).toContain(REFUSAL);
+  await openebsOk(survivor, 'cluster recover --yes');
+
   await survivor.shellOk(`iptables -D ${drop}; iptables -D ${mute}`);
   const read = () => runOn(lost, 'idle', 'cat /data/word');
   expect(await waitFor('it has followed the survivor', read, { ignoreErrors: true })).toBe('survivor');

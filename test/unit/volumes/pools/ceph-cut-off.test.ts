@@ -54,7 +54,7 @@ class Host {
     });
     const records = stub<CephPoolsDeps['records']>({
       clusterId: () => 'ours',
-      incarnation: () => 0,
+      side: () => ({ cluster: 'ours', incarnation: 0 }),
       cephPools: stub<CephPoolsDeps['records']['cephPools']>({ all: () => [RECORD] }),
     });
     const use = { all: () => [stub<Use>({ volume: 'db', pool: this.finds.stalledIn, stalledMs: 60_000 })] };

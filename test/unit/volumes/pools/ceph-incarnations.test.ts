@@ -13,7 +13,7 @@ import { stub } from '../../../support/stub.js';
 
 const REFUSAL = /another host has recovered this cluster.*pool create \w+" again, with --force/;
 
-let rados: Pick<Ceph, 'run'>;
+let rados: Pick<Ceph, 'run'> & { objects: Map<string, string> };
 let mark: Ownership;
 
 beforeEach(() => {
@@ -21,20 +21,27 @@ beforeEach(() => {
   mark = new Ownership(rados, CEPH_POOL);
 });
 
-function startHost(incarnation: number, cluster = 'ours') {
+const sideOf = (incarnation: number, recovery = 'first', cluster = 'ours') => ({
+  cluster,
+  incarnation,
+  recovery: incarnation > 0 ? recovery : undefined,
+});
+const marked = () => Number(rados.objects.get('openebs.incarnation.ours'));
+
+function startHost(incarnation: number, recovery = 'first', cluster = 'ours') {
   const life = new AbortController();
   onTestFinished(() => {
     life.abort();
   });
   const listeners: ((changed: string[]) => void)[] = [];
-  const state = { incarnation, isOtherAlive: true, reachesCeph: true, calls: 0, fences: 0 };
+  const state = { incarnation, recovery, isOtherAlive: true, reachesCeph: true, calls: 0, fences: 0 };
   const nodes = ['this', 'other'];
   const run: Ceph['run'] = (...call) => {
     state.calls++;
     return state.reachesCeph ? rados.run(...call) : Promise.reject(new AppError('unavailable', 'no answer'));
   };
   const records = stub<VolumeRecords>({
-    clusterId: () => cluster,
+    side: () => sideOf(state.incarnation, state.recovery, cluster),
     incarnation: () => state.incarnation,
     nodes: () => nodes,
     cephPools: stub({ all: () => [stub({ name: CEPH_POOL.name })] }),
@@ -50,15 +57,15 @@ function startHost(incarnation: number, cluster = 'ours') {
     removeOther: () => nodes.pop(),
     fence: () => access.fence(ctx, stub<DeviceSpec>({ pool: CEPH_POOL.name })),
     follow(later: number) {
-      state.incarnation = later;
+      Object.assign(state, { incarnation: later, recovery: 'first' });
       for (const listener of listeners) listener([keys.cluster]);
     },
   };
 }
 
 const untilMarked = (incarnation: number) =>
-  eventually(async () => {
-    expect(await mark.readIncarnation(ctx, 'ours')).toBe(incarnation);
+  eventually(() => {
+    expect(marked()).toBe(incarnation);
   });
 
 it('a lost host that returns fences and deletes nothing, until it follows the survivor', async () => {
@@ -68,12 +75,12 @@ it('a lost host that returns fences and deletes nothing, until it follows the su
   // Just after a boot, etcd still has the heartbeats from before.
   const lost = startHost(0);
   for (const attempt of [lost.fence, lost.fence]) await expect(attempt()).rejects.toThrow(REFUSAL);
-  await expect(mark.require(ctx, 'ours', 0)).rejects.toThrow(REFUSAL);
-  await mark.release(ctx, 'ours', 0);
+  await expect(mark.require(ctx, sideOf(0))).rejects.toThrow(REFUSAL);
+  await mark.release(ctx, sideOf(0));
   expect([lost.state.fences, await mark.read(ctx)]).toEqual([0, 'ours']);
   lost.follow(1);
   await lost.fence();
-  await mark.require(ctx, 'ours', 1);
+  await mark.require(ctx, sideOf(1));
   expect(lost.state.fences).toBe(1);
 });
 
@@ -106,6 +113,35 @@ it('a host that cannot read the mark fences nobody', async () => {
 it('neither an earlier recovery nor that of another cluster changes the mark', async () => {
   await startHost(2).fence();
   await expect(startHost(1).fence()).rejects.toThrow(REFUSAL);
-  await startHost(3, 'theirs').fence();
-  expect(await mark.readIncarnation(ctx, 'ours')).toBe(2);
+  await startHost(3, 'first', 'theirs').fence();
+  expect(marked()).toBe(2);
+});
+
+it('of two hosts that recover at once, only one gets the pool', async () => {
+  const hosts = [startHost(1, 'first'), startHost(1, 'second')];
+  for (const round of [1, 2]) {
+    await Promise.allSettled(hosts.map(({ fence }) => fence()));
+    expect(hosts.map(({ state }) => state.fences)).toEqual([round, 0]);
+  }
+  expect(rados.objects.get('openebs.incarnation.ours.1')).toBe('first\nsecond\n');
+});
+
+it('a lost host that recovers too is kept out, until the survivor repeats its recovery', async () => {
+  await mark.acquire(ctx, 'ours');
+  const survivor = startHost(1);
+  await survivor.fence();
+  const [lost, itsSide] = [startHost(1, 'second'), sideOf(1, 'second')];
+  await expect(lost.fence()).rejects.toThrow(REFUSAL);
+  await expect(mark.require(ctx, itsSide)).rejects.toThrow(REFUSAL);
+  await mark.release(ctx, itsSide);
+  expect(await mark.read(ctx)).toBe('ours');
+  for (const host of [survivor, lost]) host.follow(2);
+  for (const host of [survivor, lost]) await host.fence();
+});
+
+it('--force takes the pool from the other recovery', async () => {
+  await startHost(1).fence();
+  await mark.seize(ctx, sideOf(1, 'second'));
+  await startHost(1, 'second').fence();
+  await expect(startHost(1).fence()).rejects.toThrow(REFUSAL);
 });

@@ -7,7 +7,7 @@ import { few } from '../../../../lib/text.js';
 import { CephError, type CephPool, commandToRenew, describeRefusedKey } from './ceph.js';
 import type { CephClient } from './client.js';
 import { FLAGS_QUERY, flagsOf, fullPoolCauseOf } from './full.js';
-import { describeLaterIncarnation, Ownership } from './ownership.js';
+import { type ClusterSide, describeSuperseded, Ownership } from './ownership.js';
 import { isDenied } from './permissions.js';
 
 export const cephHealthShape = z.object({
@@ -53,15 +53,12 @@ export interface CephAnswers {
   readonly checks: unknown;
   /** The cluster that has marked the pool. Reading it needs an OSD. */
   readonly owner: string | AppError;
-  /** The incarnation of this host's cluster that has marked the pool; 0 if it is not known. */
-  readonly incarnation: number;
+  /** Another side of this host's cluster has marked the pool. False if that is not known. */
+  readonly isSuperseded: boolean;
 }
 
 /** What a host knows without Ceph. */
-export interface HostFacts {
-  /** The ID of its cluster; null if it is not known yet. */
-  readonly cluster: string | null;
-  readonly incarnation: number;
+export interface HostFacts extends ClusterSide {
   /**
    * The host's volumes in the pool whose I/O hangs. Volumes use all OSDs, while the check reaches only one.
    */
@@ -91,14 +88,14 @@ export async function checkHealth(
   }
   const failure = (reason: unknown) => AppError.from(reason);
   const mark = new Ownership(ceph, pool);
-  const [flags, usage, checks, owner, incarnation] = await Promise.all([
+  const [flags, usage, checks, owner, isSuperseded] = await Promise.all([
     ask(FLAGS_QUERY).catch(failure),
     ask({ prefix: 'df', detail: 'detail' }).catch(failure),
     ask({ prefix: 'health' }).catch(failure),
     mark.read(ctx, limit).catch(failure),
-    mark.readIncarnation(ctx, host.cluster, limit).catch(() => 0),
+    mark.isSuperseded(ctx, host, limit).catch(() => false),
   ]);
-  return judge(pool, host, { usage, flags, checks, owner, incarnation });
+  return judge(pool, host, { usage, flags, checks, owner, isSuperseded });
 }
 
 function unknownSpace(state: string, problem: string): CephHealth {
@@ -109,7 +106,7 @@ function unknownSpace(state: string, problem: string): CephHealth {
 export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): CephHealth {
   const { name, rbdPool } = pool;
   if (answers.flags instanceof AppError) return judgeLogin(pool, answers.flags);
-  if (answers.incarnation > host.incarnation) return unknownSpace('unusable', describeLaterIncarnation(pool));
+  if (answers.isSuperseded) return unknownSpace('unusable', describeSuperseded(pool));
   const flags = flagsOf(pool, answers.flags);
   if (flags === null)
     return unknownSpace(

@@ -21,14 +21,16 @@ describe('the mark of the cluster', () => {
   it('is removed only by that cluster, and keeps the others out', async () => {
     const { objects, run } = createRadosObjects();
     const mark = new Ownership({ run }, CEPH_POOL);
-    await mark.require(ctx, 'theirs', 0);
+    await mark.require(ctx, { cluster: 'theirs', incarnation: 0 });
     await mark.acquire(ctx, 'ours');
     await mark.tryWrite(ctx);
-    await mark.release(ctx, 'theirs', 0);
-    await mark.require(ctx, 'ours', 0);
+    await mark.release(ctx, { cluster: 'theirs', incarnation: 0 });
+    await mark.require(ctx, { cluster: 'ours', incarnation: 0 });
     for (const cluster of ['theirs', null])
-      await expect(mark.require(ctx, cluster, 0)).rejects.toMatchObject({ code: 'conflict' });
-    await mark.release(ctx, 'ours', 0);
+      await expect(mark.require(ctx, { cluster, incarnation: 0 })).rejects.toMatchObject({
+        code: 'conflict',
+      });
+    await mark.release(ctx, { cluster: 'ours', incarnation: 0 });
     expect(objects.size).toBe(0);
   });
 
@@ -37,7 +39,7 @@ describe('the mark of the cluster', () => {
     ['error getting docker/openebs.cluster: (110) Connection timed out', 'unavailable'],
   ])('does not count as absent after "%s"', async (stderr, code) => {
     const mark = new Ownership({ run: () => resultOf(1, '', stderr) }, CEPH_POOL);
-    await expect(mark.require(ctx, 'ours', 0)).rejects.toMatchObject({ code });
+    await expect(mark.require(ctx, { cluster: 'ours', incarnation: 0 })).rejects.toMatchObject({ code });
   });
 });
 

@@ -17,7 +17,14 @@ const healthOf = (answers: Partial<CephAnswers>, stalled: string[] = []) =>
   judge(
     pool,
     { cluster: 'ours', incarnation: 1, stalled },
-    { usage: usage(0), flags: flags('hashpspool'), checks: {}, owner: 'ours', incarnation: 1, ...answers },
+    {
+      usage: usage(0),
+      flags: flags('hashpspool'),
+      checks: {},
+      owner: 'ours',
+      isSuperseded: false,
+      ...answers,
+    },
   );
 
 it.each<[Partial<CephAnswers>, string, string]>([
@@ -33,8 +40,7 @@ it.each<[Partial<CephAnswers>, string, string]>([
   [{ owner: denied }, 'unusable', 'tries each right'],
   [{ flags: flags('', 'renamed') }, 'unusable', 'no pool docker'],
   [{ owner: 'theirs' }, 'unusable', 'another cluster'],
-  [{ incarnation: 0 }, 'ok', ''],
-  [{ incarnation: 2 }, 'unusable', 'another host has recovered this cluster'],
+  [{ isSuperseded: true }, 'unusable', 'another host has recovered this cluster'],
 ])('case %#', (answers, state, problem) => {
   const health = healthOf(answers);
   expect(health.state).toBe(state);
