@@ -6,6 +6,7 @@
  * It measures how late a timer is, because that shows each cause: a quota, a busy host, a virtual machine
  * without credits, and the process's own backlog. Leases and the hold of writers do not use this clock.
  */
+import { pollUntil } from './poll.js';
 import { sleep, whenAborted } from './sleep.js';
 
 /**
@@ -96,9 +97,8 @@ export async function urgently<T>(call: () => Promise<T>): Promise<T> {
 
 /** Waits while an overloaded process has urgent calls. Never call it in work that such a call may need. */
 export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
-  const endMs = performance.now() + MAX_YIELD_MS;
   const isBusy = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
-  while (isBusy() && !signal.aborted && performance.now() < endMs) await sleep(2 * SAMPLE_MS, signal);
+  await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS, forMs: MAX_YIELD_MS }, () => !isBusy());
 }
 
 /** Gives the hold of writers for an update precedence over other work, until `ended` aborts. */

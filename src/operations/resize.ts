@@ -8,7 +8,7 @@ import { sizeLimits } from '../config/values.js';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
-import { sleep } from '../lib/sleep.js';
+import { pollUntil } from '../lib/poll.js';
 import { quote } from '../lib/text.js';
 import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
@@ -160,16 +160,13 @@ async function extendFileSystem(ctx: Ctx, deps: ResizeDeps, resize: Resize): Pro
  * `GROWTH_TIMEOUT_MS`. Reads from memory.
  */
 async function waitFor(
-  { signal }: Ctx,
+  ctx: Ctx,
   deps: ResizeDeps,
   resize: Resize,
   condition: (volume: VolumeRecord) => boolean,
 ): Promise<VolumeRecord> {
-  const deadline = performance.now() + GROWTH_TIMEOUT_MS;
-  for (;;) {
-    const volume = volumeOf(deps, resize);
-    if (condition(volume) || performance.now() > deadline) return volume;
-    await sleep(POLL_MS, signal);
-    signal.throwIfAborted();
-  }
+  const isDone = () => condition(volumeOf(deps, resize));
+  if (!(await pollUntil(ctx, { everyMs: POLL_MS, forMs: GROWTH_TIMEOUT_MS }, isDone)))
+    ctx.signal.throwIfAborted();
+  return volumeOf(deps, resize);
 }

@@ -6,6 +6,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { pollUntil } from '../../lib/poll.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EtcdMaintenance, Members } from '../state/members.js';
 import type { LocalMember } from './local-member.js';
@@ -114,13 +115,12 @@ export class MemberRestart {
 
   /** Waits until this member is healthy. No other host may restart its member before that. */
   async #waitUntilHealthy(ctx: Ctx): Promise<void> {
-    for (;;) {
+    const isHealthy = async () => {
       const observed = await this.#observe(ctx).catch(() => null);
-      if (observed && this.#isHealthy(observed)) return;
-      if (ctx.signal.aborted)
-        throw new AppError('deadline_exceeded', 'etcd serves requests, but does not follow the leader');
-      await sleep(this.#deps.pollMs ?? POLL_MS, ctx.signal);
-    }
+      return observed !== null && this.#isHealthy(observed);
+    };
+    if (!(await pollUntil(ctx, { everyMs: this.#deps.pollMs ?? POLL_MS }, isHealthy)))
+      throw new AppError('deadline_exceeded', 'etcd serves requests, but does not follow the leader');
   }
 
   #isHealthy({ members }: ObservedCluster): boolean {

@@ -5,7 +5,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { pollUntil } from '../../lib/poll.js';
 import { keys } from '../state/keys.js';
 import { type PeerRecord, records } from '../state/records.js';
 import { rejectBlockedDeparture, removeDeparted } from '../carrying/departure.js';
@@ -255,18 +255,15 @@ async function removeMember(ctx: Ctx, deps: RequestDeps): Promise<void> {
   const { formation, own } = deps;
   const peers = await readPeersUnlessLast(ctx, deps);
   own.isLeaving = true;
-  const limited = withDeadline(ctx, LEAVE_MS);
-  while (formation !== null && formation.local.memberId !== null) {
-    if (limited.signal.aborted) {
-      const view = await formation.view(ctx);
-      throw new AppError(
-        'unavailable',
-        `this host cannot leave yet, because the cluster did not remove the host's etcd member within ${String(LEAVE_MS / 1000)} s: ` +
-          explainWait(view, peers),
-      );
-    }
-    await sleep(POLL_MS, limited.signal);
-  }
+  if (formation === null) return;
+  const isRemoved = () => formation.local.memberId === null;
+  if (await pollUntil(withDeadline(ctx, LEAVE_MS), { everyMs: POLL_MS }, isRemoved)) return;
+  const view = await formation.view(ctx);
+  throw new AppError(
+    'unavailable',
+    `this host cannot leave yet, because the cluster did not remove the host's etcd member within ${String(LEAVE_MS / 1000)} s: ` +
+      explainWait(view, peers),
+  );
 }
 
 /** The manager changes nothing while a member is down, so users have to deal with that one first. */

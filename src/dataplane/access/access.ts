@@ -7,7 +7,7 @@ import { constants } from 'node:fs';
 import { open, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { pollUntil } from '../../lib/poll.js';
 import type { VolumeSpec } from '../../config/volume-options/options.js';
 import type { Admission } from '../vsm/targets.js';
 import { readAttribute } from '../sysfs.js';
@@ -227,16 +227,12 @@ export async function waitUntilUnused(
   timeoutMs = UNUSED_TIMEOUT_MS,
   isInUse: IsDeviceInUse = isDeviceInUse,
 ): Promise<void> {
-  const deadline = performance.now() + timeoutMs;
   const sequence = sequenceOf(device);
-  while ((await isInUse(device)) && sequence === sequenceOf(device)) {
-    if (ctx.signal.aborted || performance.now() > deadline) {
-      throw new AppError(
-        'in_use',
-        `${device} is still in use: stop the containers that use the volume. If there are none, its file system is probably ` +
-          `frozen: thaw it with "mount ${device} /mnt; fsfreeze -u /mnt; umount /mnt"`,
-      );
-    }
-    await sleep(POLL_MS, ctx.signal);
-  }
+  const isUnused = async () => !(await isInUse(device)) || sequence !== sequenceOf(device);
+  if (await pollUntil(ctx, { everyMs: POLL_MS, forMs: timeoutMs }, isUnused)) return;
+  throw new AppError(
+    'in_use',
+    `${device} is still in use: stop the containers that use the volume. If there are none, its file system is probably ` +
+      `frozen: thaw it with "mount ${device} /mnt; fsfreeze -u /mnt; umount /mnt"`,
+  );
 }

@@ -1,7 +1,7 @@
 /** Keeps creates, removals and mounts out while the host joins or leaves a cluster. */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
+import { pollUntil } from '../../lib/poll.js';
 
 const POLL_MS = 20;
 
@@ -20,14 +20,11 @@ export class CallGate {
   async pause(ctx: Ctx, why: string): Promise<() => void> {
     if (this.#paused !== null) throw new AppError('conflict', this.#paused);
     this.#paused = why;
-    while (this.#inProgress.size > 0) {
-      if (ctx.signal.aborted) {
-        this.#paused = null;
-        const names = [...new Set(this.#inProgress.values())].join(', ');
-        const text = `volumes are being created or mounted on this host: ${names}; try again`;
-        throw new AppError('in_use', text);
-      }
-      await sleep(POLL_MS, ctx.signal);
+    if (!(await pollUntil(ctx, { everyMs: POLL_MS }, () => this.#inProgress.size === 0))) {
+      this.#paused = null;
+      const names = [...new Set(this.#inProgress.values())].join(', ');
+      const text = `volumes are being created or mounted on this host: ${names}; try again`;
+      throw new AppError('in_use', text);
     }
     return () => {
       this.#paused = null;

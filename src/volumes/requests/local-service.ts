@@ -13,6 +13,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
 import { stretched } from '../../lib/overload.js';
+import { pollUntil } from '../../lib/poll.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
@@ -278,10 +279,12 @@ export class LocalVolumeService implements VolumeService {
    * the name before each create. If the answer is that the volume exists, it reports success and sends no
    * create. It does not wait for a clone, whose copy can take long.
    */
-  async #waitUntilSettled({ signal }: Ctx, name: string): Promise<void> {
-    const endsAt = performance.now() + SETTLE_MS;
-    while (isChanging(this.#viewFromCache(name)) && !signal.aborted && performance.now() < endsAt)
-      await sleep(POLL_MS, signal);
+  async #waitUntilSettled(ctx: Ctx, name: string): Promise<void> {
+    await pollUntil(
+      ctx,
+      { everyMs: POLL_MS, forMs: SETTLE_MS },
+      () => !isChanging(this.#viewFromCache(name)),
+    );
   }
 
   list(): readonly VolumeListEntry[] {

@@ -7,6 +7,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { isAnonymousVolume } from '../../lib/anonymous-volumes.js';
+import { pollUntil } from '../../lib/poll.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { wantedOf } from '../converge/wanted.js';
@@ -30,9 +31,8 @@ const SNAPSHOT_MS = 10_000;
  * it before taking the volume's lock, which the snapshot may need.
  */
 export async function waitForSnapshot(ctx: Ctx, { records }: ConnectedDeps, name: string): Promise<void> {
-  const { signal } = withDeadline(ctx, SNAPSHOT_MS);
-  while (!signal.aborted && records.readableVolume(name)?.reservation?.kind === 'snapshot')
-    await sleep(POLL_MS, signal);
+  const isFree = () => records.readableVolume(name)?.reservation?.kind !== 'snapshot';
+  await pollUntil(withDeadline(ctx, SNAPSHOT_MS), { everyMs: POLL_MS }, isFree);
 }
 
 /**

@@ -8,6 +8,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { scopeOf } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
+import { pollUntil } from '../../lib/poll.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
 import { PLACEMENT_LOCK } from '../converge/volume-work.js';
@@ -111,9 +112,8 @@ export class TrashService {
       await work.converge(ctx, name, { inBackground: true });
     });
     // Some hosts can grow a file system only before its mount, which follows at once.
-    const { signal } = withDeadline(ctx, GROWTH_MS);
-    while (!signal.aborted && mustReplicaGrow(records.volume(name) ?? deleted.volume))
-      await sleep(POLL_MS, signal);
+    const hasGrown = () => !mustReplicaGrow(records.volume(name) ?? deleted.volume);
+    await pollUntil(withDeadline(ctx, GROWTH_MS), { everyMs: POLL_MS }, hasGrown);
     ctx.log.info({ volume: name, sizeBytes }, 'volume restored with a larger size');
   }
 
@@ -175,13 +175,10 @@ export class TrashService {
     if (host === node) await pool.requireDisk();
     await this.#markPurging(ctx, deleted);
     if (host === node) await trash.tidy(ctx, scopeOf(pool));
-    while (records.trash.get(volumeId) !== null && !isUnavailable(liveness, host)) {
-      if (ctx.signal.aborted) {
-        const text = `host ${records.nodeName(host)} has not deleted the data of volume ${name} yet: it keeps trying`;
-        throw new AppError('unavailable', text);
-      }
-      await sleep(POLL_MS, ctx.signal);
-    }
+    const isOver = () => records.trash.get(volumeId) === null || isUnavailable(liveness, host);
+    if (await pollUntil(ctx, { everyMs: POLL_MS }, isOver)) return;
+    const text = `host ${records.nodeName(host)} has not deleted the data of volume ${name} yet: it keeps trying`;
+    throw new AppError('unavailable', text);
   }
 
   async #markPurging(ctx: Ctx, deleted: DeletedVolume): Promise<void> {

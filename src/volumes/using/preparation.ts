@@ -12,7 +12,7 @@
  *   releases it too.
  */
 import { withDeadline } from '../../context.js';
-import { sleep } from '../../lib/sleep.js';
+import { pollUntil } from '../../lib/poll.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { storingNode } from '../records/volume.js';
@@ -98,7 +98,7 @@ export class MountPreparation {
       work.locks.run(ctx, name, () => work.converge(ctx, name)).catch(() => undefined);
     }
     const isActive = () => group.mounting > 0 || performance.now() - group.endedAt < WAIT_MS;
-    while (isActive() && !background.signal.aborted) await sleep(WAIT_MS / 5, background.signal);
+    await pollUntil(background, { everyMs: WAIT_MS / 5 }, () => !isActive());
     ended.abort();
     await Promise.all(group.volumes.map((volume) => this.#release(volume)));
   }
