@@ -13,7 +13,7 @@ import { keys } from '../state/keys.js';
 import type { FormerContainer } from '../state/container-records.js';
 import { records } from '../state/records.js';
 import type { State } from '../state/state.js';
-import { unchanged } from '../state/transaction.js';
+import { changeRecord } from '../state/change-record.js';
 import { NO_FORECAST } from './compose-files.js';
 import type { Forecast } from './compose-forecast.js';
 import { pathsOf, placementLabelsOf, serviceOf, volumesOf } from '../../docker/container-spec.js';
@@ -154,16 +154,10 @@ export class FormerContainers {
 
   async #write(ctx: Ctx, key: string, formers: readonly FormerContainer[]): Promise<void> {
     const { state } = this.#deps;
-    for (;;) {
-      const entry = await state.get(ctx, key);
-      const before = (entry && records.formerContainers.decodeOrNull(entry))?.containers ?? [];
-      const value = records.formerContainers.encode({
-        schema: 1,
-        containers: formers.reduce(withFormer, before),
-      });
-      const { ok } = await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] });
-      if (ok) return;
-    }
+    await changeRecord(ctx, { state, key, codec: records.formerContainers }, (now) => ({
+      schema: 1,
+      containers: formers.reduce(withFormer, now?.containers ?? []),
+    }));
   }
 
   /**

@@ -5,6 +5,7 @@ import { type Backoff, backoffMs } from '../../lib/retry.js';
 import { keys } from '../state/keys.js';
 import { type NotificationRecord, records } from '../state/records.js';
 import type { State } from '../state/state.js';
+import { changeRecord } from '../state/change-record.js';
 import { unchanged } from '../state/transaction.js';
 import { backlogOf, type Happening, withHappening } from './backlog.js';
 import {
@@ -177,20 +178,12 @@ export class Notifications {
     { kind, secretUrl }: Receiver,
     change = (now: NotificationRecord) => now,
   ): Promise<void> {
-    const key = keys.notification(kind);
-    for (;;) {
-      const entry = await this.#state.get(ctx, key);
-      const now = entry && records.notification.decodeOrNull(entry);
-      if (now?.secretUrl !== secretUrl) break;
+    const place = { state: this.#state, key: keys.notification(kind), codec: records.notification };
+    await changeRecord(ctx, place, (now) => {
+      if (now?.secretUrl !== secretUrl) return now;
       const changed = { ...change(now), failure: this.#failureOf({ ...now, secretUrl }) };
-      if (JSON.stringify(changed) === JSON.stringify(now)) break;
-      const value = records.notification.encode(changed);
-      const { ok } = await this.#state.transact(ctx, {
-        if: [unchanged(key, entry)],
-        then: [{ put: key, value }],
-      });
-      if (ok) break;
-    }
+      return JSON.stringify(changed) === JSON.stringify(now) ? now : changed;
+    });
     this.#unsaved.delete(secretUrl);
   }
 

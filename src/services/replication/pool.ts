@@ -1,6 +1,5 @@
 /** Reads and writes the record of the replicated pool, and asks its Ceph and its hosts. */
-import { isDeepStrictEqual } from 'node:util';
-import { unchanged } from '../../cluster/state/transaction.js';
+import { changeRecord } from '../../cluster/state/change-record.js';
 import type { Ctx } from '../../context.js';
 import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
 import { AppError } from '../../errors.js';
@@ -46,21 +45,12 @@ export class ReplicatedPool {
   }
 
   /** @param change returns the new record, or null to delete it. It can be called several times */
-  async change(ctx: Ctx, change: (now: PoolRecord | null) => PoolRecord | null): Promise<PoolRecord | null> {
-    const { cache, ownState } = this.#deps;
-    for (;;) {
-      const entry = await cache.refresh(ctx, POOL_KEY);
-      const before = poolRecord.decodeToReplace(entry);
-      const after = change(before);
-      if (isDeepStrictEqual(after, before)) return after;
-      const then = [
-        after ? { put: POOL_KEY, value: poolRecord.encode({ ...after, schema: 1 }) } : { delete: POOL_KEY },
-      ];
-      const result = await ownState.transact(ctx, { if: [unchanged(POOL_KEY, entry)], then });
-      if (!result.ok) continue;
-      await cache.record(result.revision, then);
-      return after;
-    }
+  change(ctx: Ctx, change: (now: PoolRecord | null) => PoolRecord | null): Promise<PoolRecord | null> {
+    const { cache, ownState: state } = this.#deps;
+    return changeRecord(ctx, { state, cache, key: POOL_KEY, codec: poolRecord }, (now) => {
+      const after = change(now);
+      return after && { schema: 1, ...after };
+    });
   }
 
   /** Copies Ceph's list of the members into the record. */
