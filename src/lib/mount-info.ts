@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { readKernelFile } from './kernel-files.js';
-import { reusingLast } from './reusing-last.js';
+import { reusingLast } from './shared-calls.js';
 
 /** One line of /proc/self/mountinfo (proc(5)). */
 export interface MountEntry {

@@ -37,3 +37,32 @@ export function keepRecent<Value>(read: () => Promise<Value>, everyMs: number): 
     return last.value;
   };
 }
+
+/**
+ * Limits how often `ask` runs: all callers get the same result, or the same error, until `ms` after it has
+ * arrived.
+ */
+export function reuseFor<T>(ms: number, ask: () => Promise<T>): () => Promise<T> {
+  let answer: Promise<T> | undefined;
+  let validUntil = 0;
+  return () => {
+    if (answer && performance.now() < validUntil) return answer;
+    validUntil = Infinity;
+    answer = ask().finally(() => {
+      validUntil = performance.now() + ms;
+    });
+    return answer;
+  };
+}
+
+/**
+ * Returns a function that calls `calculate` only if its input differs from the last one, by `===`. So
+ * `calculate` must depend on nothing else, and callers must change neither input nor result.
+ */
+export function reusingLast<Input, Result>(calculate: (input: Input) => Result): (input: Input) => Result {
+  let last: { readonly input: Input; readonly result: Result } | null = null;
+  return (input) => {
+    if (last === null || last.input !== input) last = { input, result: calculate(input) };
+    return last.result;
+  };
+}

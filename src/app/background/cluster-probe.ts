@@ -4,7 +4,7 @@
  */
 import { type ClusterView, createClusterView } from '../../admin/cluster-view.js';
 import type { Ctx } from '../../context.js';
-import { reuseFor } from '../../lib/reuse.js';
+import { reuseFor } from '../../lib/shared-calls.js';
 import { sleep } from '../../lib/sleep.js';
 import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 import type { BackgroundParts } from './parts.js';

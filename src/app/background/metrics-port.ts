@@ -7,7 +7,7 @@ import type { ListenAddress } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { listenBounded } from '../../lib/bounded-listener.js';
-import { reuseFor } from '../../lib/reuse.js';
+import { reuseFor } from '../../lib/shared-calls.js';
 import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
 import type { MetricsText } from './reporter.js';
 

@@ -18,7 +18,7 @@ import { AppError } from '../../errors.js';
 import { exists } from '../../lib/files.js';
 import { findParentProcess, resolveLinks } from '../../lib/host-root.js';
 import { readKernelFile } from '../../lib/kernel-files.js';
-import { reusingLast } from '../../lib/reusing-last.js';
+import { reusingLast } from '../../lib/shared-calls.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { findParentProcess } from '../../lib/host-root.js';
 import { readKernelFile } from '../../lib/kernel-files.js';
 import { type MountEntry, parseMountInfo } from '../../lib/mount-info.js';
-import { reusingLast } from '../../lib/reusing-last.js';
+import { reusingLast } from '../../lib/shared-calls.js';
 import { DATA_DIRECTORY } from './mountpoints.js';
 
 /** Converts a path on the host to the path in this process. */

@@ -16,7 +16,7 @@ import type { RecordCache } from '../../cluster/state/record-cache.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
-import { reusingLast } from '../../lib/reusing-last.js';
+import { reusingLast } from '../../lib/shared-calls.js';
 import type { Entry } from '../../cluster/state/state.js';
 import { beingRemovedError, incompleteVolumeError, reservedError } from '../volume-errors.js';
 import { isBookkeeping, replicaOn } from './volume.js';

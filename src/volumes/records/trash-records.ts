@@ -4,7 +4,7 @@
  * succeeds.
  */
 import type { Ctx } from '../../context.js';
-import { reusingLast } from '../../lib/reusing-last.js';
+import { reusingLast } from '../../lib/shared-calls.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache, RecordedChange } from '../../cluster/state/record-cache.js';
 import {

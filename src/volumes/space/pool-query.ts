@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { PoolSpace } from '../../dataplane/pools/pool-space.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
-import { reuseFor } from '../../lib/reuse.js';
+import { reuseFor } from '../../lib/shared-calls.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
 import { hostPoolsShape } from '../../cluster/state/node-records.js';

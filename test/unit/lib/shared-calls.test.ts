@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { reusingLast } from '../../../src/lib/reusing-last.js';
+import { reusingLast } from '../../../src/lib/shared-calls.js';
 
 it('calculates again only after a change of the input, also after a change back', () => {
   const calculated: string[] = [];
