@@ -119,9 +119,9 @@ function lastAdopterOf(
 }
 
 /**
- * A lost host that returns has outdated data, which must not become the newest backup. A user who prefers that
- * data removes the containers of the successor. Any other copy may be only a test, so it counts only while
- * this one has no containers. A restore renews `since`.
+ * A lost host that returns has outdated data, which must not become the newest backup. A user who prefers
+ * that data removes the containers of the successor. Any other copy may be only a test, so it counts only
+ * while this one has no containers. A restore renews `since`.
  */
 function restoredCopyOf(record: ProjectRecord, all: readonly ProjectRecord[]): ProjectRecord | undefined {
   const { hasContainers, protection } = record;

@@ -77,7 +77,7 @@ export class Ownership {
   }
 
   /**
-   * Marks the pool for a side that was recovered. Ceph orders appends, so of two at once only the first counts.
+   * Marks the pool for a side that was recovered. Ceph orders appends, so the first of two wins.
    * @throws `conflict` if the side is superseded
    */
   async claim(ctx: Ctx, side: ClusterSide): Promise<void> {
