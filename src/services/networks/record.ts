@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { codec } from '../../cluster/state/codec.js';
 import { keys } from '../../cluster/state/keys.js';
-import { unchanged } from '../../cluster/state/transaction.js';
+import { changeRecord } from '../../cluster/state/change-record.js';
 import type { Ctx } from '../../context.js';
 import { decodeAll } from '../../volumes/records/known-volumes.js';
 import type { Core } from '../core.js';
@@ -59,17 +59,13 @@ export class NetworkRecords {
 
   /** @param change can be called several times */
   async change(ctx: Ctx, change: (now: NetworksRecord) => NetworksRecord): Promise<NetworksRecord> {
-    const { cache, ownState } = this.#deps;
-    for (;;) {
-      const entry = await cache.refresh(ctx, NETWORKS_KEY);
-      const before = networksRecord.decodeToReplace(entry) ?? { swarm: null, networks: [] };
-      const after = change(before);
-      if (isDeepStrictEqual(after, before)) return after;
-      const then = [{ put: NETWORKS_KEY, value: networksRecord.encode({ ...after, schema: 1 }) }];
-      const result = await ownState.transact(ctx, { if: [unchanged(NETWORKS_KEY, entry)], then });
-      if (!result.ok) continue;
-      await cache.record(result.revision, then);
-      return after;
-    }
+    const { cache, ownState: state } = this.#deps;
+    const none = { swarm: null, networks: [] };
+    const place = { state, cache, key: NETWORKS_KEY, codec: networksRecord };
+    const changed = await changeRecord(ctx, place, (now) => {
+      const after = change(now ?? none);
+      return isDeepStrictEqual(after, now ?? none) ? now : { ...after, schema: 1 };
+    });
+    return changed ?? none;
   }
 }
