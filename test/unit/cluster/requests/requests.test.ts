@@ -2,10 +2,11 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createClusterRequests } from '../../../../src/cluster/requests/requests.js';
 import type { RequestDeps } from '../../../../src/cluster/requests/deps.js';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
+import * as membership from '../../../../src/cluster/members/membership.js';
 import { readTransition } from '../../../../src/cluster/transition.js';
 import { formatToken } from '../../../../src/cluster/join/token-text.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -107,6 +108,19 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
   } as unknown as RequestDeps;
   return { of: createClusterRequests(ctx, deps), local, seen: () => ({ leaving: own.isLeaving, restarts }) };
 }
+
+it('init takes a public address only if the user trusts the network', async () => {
+  const isOwnAddress = vi.spyOn(membership, 'checkAdvertised').mockReturnValue();
+  onTestFinished(() => {
+    isOwnAddress.mockRestore();
+  });
+  const { of, seen } = actions('10.0.0.1');
+  const advertise = '203.0.113.7';
+  await expect(of.init({ advertise })).rejects.toThrow('WireGuard or Tailscale');
+  expect(seen().restarts).toBe(0);
+  await of.init({ advertise, isNetworkTrusted: true });
+  expect(await membership.readMembership(paths)).toMatchObject({ advertise });
+});
 
 describe('leave', () => {
   it('changes nothing in a preview', async () => {
