@@ -29,7 +29,7 @@ testUntrustedFields({
     pendingJoin: 'node hostname',
     attachment: 'volume node attachedAt',
     proposal: 'key owner value source',
-    cluster: 'id createdAt',
+    cluster: 'id createdAt recovery',
     containerName: 'node',
     duplicateNode: 'hostname address',
     duty: 'node member clusterId',

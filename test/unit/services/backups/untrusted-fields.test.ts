@@ -35,7 +35,7 @@ testUntrustedFields({
     prune: 'at',
     repository: 'name id node createdAt',
     restore:
-      'labels repository name lineage run upload project periods due source takenAt rolledBack emptied moreEmptied time queue schedules snapshot',
+      'labels repository name lineage run upload project periods due source takenAt rolledBack emptied moreEmptied cluster time queue schedules snapshot',
     'scheduled backup': 'repository dueAt followedChange node volumes notes failures name id',
     verification: 'name id repository time',
     volume:

@@ -10,6 +10,6 @@ testUntrustedFields({
     crashLoops: 'node name containers',
     projectList:
       'node id lineage since at reason service target key volume database composeKey kept excluded converted unconverted directory path agreed now update from to ' +
-      'successor noticedAt acceptedLosses services',
+      'restoredAloneAt successor noticedAt acceptedLosses services',
   },
 });
