@@ -112,7 +112,7 @@ page('the first returns with its own volumes, and keeps its old data apart', asy
   );
   expect(findings.map(({ what }) => what).join()).toContain('has followed a recovery');
   await untilStatus(web1, 'its copy gets no backups', (status) =>
-    status.findings.some(({ what }) => what.includes('the copy on host web1 gets no backups')),
+    JSON.stringify(status.findings).includes('the copy on host web1 gets no backups'),
   );
   await follow(web1, 'docker openebs backup create --project shop 2>&1 || true', /web2 has restored project/);
   await follow(web1, `set +e\n${blockOf('two-servers', 'compose down')}\ntrue`, /volume adopt/);
