@@ -21,7 +21,7 @@ it('a volume has its limit before its own writes can leave it less than 8 GiB', 
   for (const freeGib of [10, 20, 30, 40, 60, 4000]) {
     const plan = (written: number, balloon: number) =>
       planBalloons({ sizeBytes: 1.1 * freeGib * GIB, freeBytes: freeGib * GIB - written }, [
-        { free: SIZE_BYTES - balloon - written, balloon, pending: 0, growth: Infinity, hasNoLimit: true },
+        { free: SIZE_BYTES - balloon - written, balloon, pending: 0, growth: Infinity },
       ])[0]!;
     const balloon = plan(0, 0);
     if (await isTight(mountpoint, balloon)) continue;

@@ -6,7 +6,7 @@
  * a reserve. A write reduces the free space of the volume and of the disk equally. So the plan stays valid
  * until the free space of the disk changes for another reason, even while the plugin does not run. Only the
  * trash can replace a part of the reserve (`loanFromReserve`). That holds for a disk that runs low. On any
- * other, each volume without a size limit shows what the disk has, as a directory would.
+ * other, each volume shows at most what the disk has, as a directory would.
  */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import {
@@ -32,8 +32,6 @@ export interface VolumeSpace extends Pick<FileSystemSpace, 'free' | 'balloon'> {
    * What its writers will take before the balloons can change again. Only a disk with a trash measures that.
    */
   readonly urgent?: number;
-  /** Its user has chosen no size (disk-size.ts). */
-  readonly hasNoLimit?: boolean;
 }
 
 /** A disk, whose free space leaves out what its image can still get. */
@@ -125,9 +123,7 @@ export function planAround(
 /** Returns the balloon sizes in the order of the volumes. */
 export function planBalloons(disk: Disk, volumes: readonly VolumeSpace[]): number[] {
   const whole = (wholeBytesOf(disk) - sum(volumes.map(({ pending }) => pending))) * (1 - DRIFT);
-  const shares = runsLow(disk)
-    ? sharesOf(disk, volumes)
-    : volumes.map(({ hasNoLimit }) => (hasNoLimit === true ? Math.max(0, whole) : Infinity));
+  const shares = runsLow(disk) ? sharesOf(disk, volumes) : volumes.map(() => Math.max(0, whole));
   return volumes.map(({ free, balloon, growth }, index) => {
     const share = shares[index] ?? Infinity;
     if (Math.min(free + balloon, growth) <= share * (balloon > 0 ? GIVEN : 1)) return 0;

@@ -19,6 +19,7 @@ import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
 import {
+  DRIFT,
   enoughFreeBytes,
   loanFromReserve,
   planBalloons,
@@ -146,15 +147,22 @@ export class Balloons {
     disk: PoolDisk,
     space: FileSystemSpace | null,
   ): Promise<boolean> {
-    const hasNoLimit = growsWithDisk(volume);
+    const { fileSystems, paths, pools } = this.#deps;
     const plan = this.#plans.get(disk.id);
     // The plan does not count this volume.
-    const wholeBytes = plan?.wholeBytes ?? (hasNoLimit ? wholeBytesOf(disk) : null);
-    if (plan) this.#plans.set(disk.id, { ...plan, room: null, wholeBytes });
-    if (!space || !hasNoLimit) return (space?.balloon ?? 0) === 0;
-    const [size = 0] = planBalloons(disk, [{ ...space, pending: 0, growth: Infinity, hasNoLimit }]);
+    if (plan) this.#plans.set(disk.id, { ...plan, room: null });
+    // The disk has run low until now, so the other balloons can shrink too.
+    if (plan?.hasBalloons === true) return false;
+    if (!space || (space.balloon === 0 && space.free <= wholeBytesOf(disk) * (1 - DRIFT))) return true;
+    const file = await poolOf(pools, volume).usage(replicaOf(volume));
+    if (!file) return false;
+    const [size = 0] = planBalloons(disk, [volumeSpace(space, file, activeReplica(volume).sizeBytes)]);
     if (size === space.balloon) return true;
-    const { fileSystems, paths } = this.#deps;
+    // A huge balloon can take seconds, and this disk is in no danger. So the next check grows it.
+    if (size - space.balloon >= HUGE.bytes && !growsWithDisk(volume)) {
+      this.#plans.delete(disk.id);
+      return true;
+    }
     return fileSystems.resizeBalloon(withDeadline(ctx, RESIZE_MS), paths.mountpoint(volume.id), size).then(
       () => true,
       () => false,
@@ -324,7 +332,8 @@ export class Balloons {
     const isSame = Math.abs(disk.freeBytes - plan.freeBytes) < plan.toleranceBytes;
     if (plan.hasBalloons || runsLow(disk))
       return isSame && !hasChanged && performance.now() < plan.validUntilMs;
-    if (!showsWholeDisk(plan, disk) || (hasChanged && this.#disks.servesUnlimited())) return false;
+    if (!showsWholeDisk(plan, disk)) return false;
+    if (hasChanged && this.#disks.servesLargerThan(plan.wholeBytes * (1 - DRIFT))) return false;
     // Only a new plan notices that claims have fallen, because volumes have overwritten shared blocks.
     return isSame || disk.claimedBytes === undefined;
   }

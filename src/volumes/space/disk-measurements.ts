@@ -10,7 +10,6 @@ import type { Trash } from '../trash/trash.js';
 import { volumeSpace } from './balloon-plan.js';
 import { RESIZE_MS } from './balloon-resizes.js';
 import type { MountedVolume } from './disk-plan.js';
-import { growsWithDisk } from './disk-size.js';
 import { RecentWrites } from './recent-writes.js';
 import type { RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
@@ -74,11 +73,11 @@ export class DiskMeasurements {
     return JSON.stringify(this.ownVolumes().map(describe));
   }
 
-  /** True if another host has mounted a volume of this one that has no size limit. */
-  servesUnlimited(): boolean {
+  /** True if another host has mounted a volume of this one that is larger than this. */
+  servesLargerThan(bytes: number): boolean {
     const { node, records } = this.#deps;
     return this.ownVolumes().some(
-      ({ volume }) => growsWithDisk(volume) && records.isAttachedElsewhere(volume.id, node),
+      ({ volume }) => replicaOf(volume).sizeBytes > bytes && records.isAttachedElsewhere(volume.id, node),
     );
   }
 
@@ -119,7 +118,7 @@ export class DiskMeasurements {
   ): Promise<MountedVolume | null> {
     const { node, pools, records } = this.#deps;
     const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
-    const about = { id, name: volume.name, hasNoLimit: growsWithDisk(volume) };
+    const about = { id, name: volume.name };
     if (!space && !records.isAttachedElsewhere(id, node)) {
       this.#writes.forget(id);
       return null;

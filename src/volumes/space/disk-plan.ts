@@ -30,10 +30,10 @@ export interface Plan {
   readonly freeBytes: number;
   /** Smaller changes of the free space need no new plan. */
   readonly toleranceBytes: number;
-  /** Its volumes have balloons because it runs low, or did so. */
+  /** Its volumes have balloons because it runs low. */
   readonly hasBalloons: boolean;
-  /** What its volumes without a size limit were fitted to (`wholeBytesOf`); null if none is mounted. */
-  readonly wholeBytes: number | null;
+  /** What each volume was fitted to (`wholeBytesOf`), unless the disk runs low. */
+  readonly wholeBytes: number;
   /** The sum of `VolumeSpace.urgent`. */
   readonly urgentBytes: number;
   /**
@@ -167,8 +167,8 @@ export function planOf(
     watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
     freeBytes: disk.freeBytes,
     toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
-    hasBalloons: volumes.some(({ balloon, hasNoLimit }) => balloon > 0 && (runsLow(disk) || !hasNoLimit)),
-    wholeBytes: volumes.some(({ hasNoLimit }) => hasNoLimit) ? wholeBytesOf(disk) : null,
+    hasBalloons: runsLow(disk) && volumes.some(({ balloon }) => balloon > 0),
+    wholeBytes: wholeBytesOf(disk),
     isComplete,
     room: isComplete ? roomBeside(disk, volumes) : null,
   };
@@ -183,9 +183,8 @@ export function canReuseClaims({ claims, toleranceBytes }: Plan, disk: PoolDisk,
   return isSame && nowMs - claims.atMs < REUSE_CLAIMS_MS;
 }
 
-/** True if the volumes without a size limit still show about what a disk has that does not run low. */
+/** True if a disk that does not run low still has about what its volumes were fitted to. */
 export function showsWholeDisk({ isComplete, validUntilMs, wholeBytes }: Plan, disk: PoolDisk): boolean {
-  if (wholeBytes === null) return true;
   const isSame = Math.abs(wholeBytesOf(disk) - wholeBytes) < wholeBytes * DRIFT;
   return isSame && (isComplete || performance.now() < validUntilMs);
 }

@@ -207,9 +207,9 @@ function start(node: string): Balloons {
 
 const promised = () => [...volumes.values()].reduce((sum, volume) => sum + freeIn(volume), 0);
 
-describe('a volume without a size limit', () => {
+describe.each([true, false])('a volume as large as its disk (no size limit: %s)', (hasNoLimit) => {
   const putUnlimited = (id: string, node: string) =>
-    Object.assign(put(id, node), { sizeBytes: 20 * GIB, hasNoLimit: true });
+    Object.assign(put(id, node), { sizeBytes: 20 * GIB, hasNoLimit });
   /** Returns its free space as a part of what the disk can give. */
   const shownPart = (volume: Volume) => freeIn(volume) / (disk().freeBytes - GIB);
   const expectTrue = (volume: Volume) => {
@@ -221,10 +221,10 @@ describe('a volume without a size limit', () => {
     otherData = 4 * GIB;
     const balloons = start('host');
     balloons.start({ ...ctx, signal: stopping.signal });
-    const [one, other, sized] = [
+    const [one, other, small] = [
       putUnlimited('one', 'host'),
       putUnlimited('other', 'host'),
-      put('sized', 'host'),
+      Object.assign(put('small', 'host'), { sizeBytes: 5 * GIB }),
     ];
     for (const id of volumes.keys()) await balloons.mounted(ctx, recordOf(id));
     [one, other].forEach(expectTrue);
@@ -232,7 +232,7 @@ describe('a volume without a size limit', () => {
       otherData = gib * GIB;
       await vi.advanceTimersByTimeAsync(2000);
       [one, other].forEach(expectTrue);
-      expect(sized.balloon).toBe(0);
+      expect(small.balloon).toBe(0);
     }
   });
 
@@ -257,6 +257,20 @@ describe('a volume without a size limit', () => {
     expectTrue(volume);
   });
 
+  it('keeps its balloon through small changes of the disk, and through mounts', async () => {
+    otherData = 8 * GIB;
+    putUnlimited('one', 'host');
+    const balloons = start('host');
+    balloons.start({ ...ctx, signal: stopping.signal });
+    await balloons.mounted(ctx, recordOf('one'));
+    for (const gib of [8.6, 7.4, 8.7, 7, 8]) {
+      otherData = gib * GIB;
+      await vi.advanceTimersByTimeAsync(2000);
+      await balloons.mounted(ctx, recordOf('one'));
+    }
+    expect(order).toEqual(['take one']);
+  });
+
   it('causes no measurement while nothing changes', async () => {
     putUnlimited('one', 'host');
     start('host').start({ ...ctx, signal: stopping.signal });
@@ -265,6 +279,30 @@ describe('a volume without a size limit', () => {
     await vi.advanceTimersByTimeAsync(600_000);
     expect(measured).toBe(0);
   });
+});
+
+it('a mount waits for no huge balloon while the disk has plenty of space', async () => {
+  const balloons = start('host');
+  balloons.start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(2000);
+  const huge = Object.assign(put('huge', 'host'), { sizeBytes: 2048 * GIB, slowMs: 4000 });
+  await balloons.mounted(ctx, recordOf('huge'));
+  expect(huge.balloon).toBe(0);
+  await vi.advanceTimersByTimeAsync(6000);
+  expect(freeIn(huge)).toBeLessThan(19 * GIB);
+});
+
+it('a volume gets a balloon when other programs leave less than its size, and only so long', async () => {
+  const one = Object.assign(put('one', 'host'), { sizeBytes: 12 * GIB });
+  start('host').start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(one.balloon).toBe(0);
+  otherData = 10 * GIB;
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(freeIn(one)).toBeLessThan(9 * GIB);
+  otherData = 0;
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(one.balloon).toBe(0);
 });
 
 describe('a disk with a trash', () => {
