@@ -27,6 +27,7 @@ type Entry = z.infer<typeof entryShape>;
 
 const LENGTH_BYTES = 4;
 const MAX_FRAME_BYTES = 2 ** 18;
+const EMPTY_BLOCK = Buffer.alloc(4096);
 
 /**
  * Leaves out sockets, pipes and devices. Hard links become files of their own.
@@ -103,14 +104,28 @@ export async function unpackTree(
 
 async function unpackFile(frames: AsyncIterator<Buffer, void>, target: string, entry: Entry): Promise<void> {
   await using file = await open(target, 'wx', 0o600);
+  let offset = 0;
   for (;;) {
     const frame = await frames.next();
     if (frame.done) throw damaged('it ends within a file');
     if (frame.value.length === 0) break;
-    await file.appendFile(frame.value);
+    await writeData(file, frame.value, offset);
+    offset += frame.value.length;
   }
+  await file.truncate(offset);
   await setAttributes(target, entry);
   await file.sync();
+}
+
+/** Skips each block of zeros, so that a sparse file stays sparse. */
+async function writeData(file: FileHandle, content: Buffer, offset: number): Promise<void> {
+  const isEmptyAt = (at: number) => content.subarray(at, at + EMPTY_BLOCK.length).equals(EMPTY_BLOCK);
+  for (let start = 0; start < content.length;) {
+    let end = start;
+    while (end < content.length && !isEmptyAt(end)) end = Math.min(content.length, end + EMPTY_BLOCK.length);
+    if (end === start) start += EMPTY_BLOCK.length;
+    else start += (await file.write(content, start, end - start, offset + start)).bytesWritten;
+  }
 }
 
 async function setAttributes(target: string, { gid, mode, mtime, type, uid }: Entry): Promise<void> {
