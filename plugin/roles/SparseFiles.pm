@@ -11,12 +11,12 @@ my ($SEEK_DATA, $SEEK_HOLE) = (3, 4);
 my $VANISHED = 24;
 my $ENXIO = 6;
 
-# Takes copy or compare; the time from which a change of a file makes its bytes count; and a command that ends with rsync, its options,
-# and the two directories.
+# Takes copy or compare; which large files it handles, `all` or only those that are `costly` for rsync; the time from which a change of
+# such a file makes its bytes count; and a command that ends with rsync, its options, and the two directories.
 sub run {
-    my ($action, $since, @command) = @_;
+    my ($action, $which, $since, @command) = @_;
     my ($from, $to) = splice @command, -2;
-    my @files = grep { $_->{is_sparse} || $action eq 'copy' && has_older_copy($to, $_) } find_large($from);
+    my @files = grep { $which eq 'all' || $_->{is_sparse} || $action eq 'copy' && has_older_copy($to, $_) } find_large($from);
     if (@files) {
         my ($start) = grep { $command[$_] eq 'rsync' } keys @command;
         my $job = { from => $from, to => $to, since => $since, rsync => [@command[$start .. $#command]] };
@@ -26,25 +26,35 @@ sub run {
             print {*STDERR} $@;
             exit 1;
         }
-        push @command, '--from0', '--exclude-from=' . write_list('others', map { pattern_of($_->{name}) } @files);
+        push @command, '--from0', '--exclude-from=' . write_list('others', map { pattern_of($_) } map { names_of($_) } @files);
     }
     exec { $command[0] } @command, $from, $to or die "cannot run $command[0]: $!\n";
 }
 
-# A file with several names stays with rsync, which links them.
+# Returns each file once, with its first name, and the others in `links`.
 sub find_large {
     my ($top) = @_;
     local $/ = "\0";
-    open my $handle, '-|', 'find', $top, qw(-ignore_readdir_race -type f -links 1 -size), "+${LARGE_BYTES}c", '-printf', '%s %b %T@ %P\0'
+    open my $handle, '-|', 'find', $top, qw(-ignore_readdir_race -type f -size), "+${LARGE_BYTES}c", '-printf', '%D:%i %s %b %T@ %P\0'
         or die "cannot run find: $!\n";
     chomp(my @lines = readline $handle);
     close $handle or warn "cannot search all of $top for large files\n";
-    my @files;
-    for my $line (@lines) {
-        my ($size, $blocks, $time, $name) = split / /, $line, 4;
-        push @files, { name => $name, size => $size, time => $time, is_sparse => $size - 512 * $blocks >= $LARGE_BYTES };
+    my (@files, %by_inode);
+    for my $line (sort @lines) {
+        my ($inode, $size, $blocks, $time, $name) = split / /, $line, 5;
+        if ($by_inode{$inode}) {
+            push @{ $by_inode{$inode}{links} }, $name;
+            next;
+        }
+        my $is_sparse = $size - 512 * $blocks >= $LARGE_BYTES;
+        push @files, $by_inode{$inode} = { name => $name, links => [], size => $size, time => $time, is_sparse => $is_sparse };
     }
     return @files;
+}
+
+sub names_of {
+    my ($file) = @_;
+    return ($file->{name}, @{ $file->{links} });
 }
 
 sub has_older_copy {
@@ -58,9 +68,9 @@ sub copy_all {
     for my $file (@files) {
         my $source = open_source($job, $file) // next;
         next if !is_stale($job, $file) && !has_changed($job, $file);
-        my $copy = create_copy($job->{to}, $file->{name});
+        my $copy = create_copy($job->{to}, $file);
         truncate $copy, -s $source or die "cannot resize $file->{name}: $!\n";
-        for_each_difference($source, $copy, sub { write_at($copy, @_) or die "cannot write $file->{name}: $!\n" });
+        for_each_difference($source, $copy, sub { write_checked($file, $copy, @_) });
         truncate $copy, -s $source or die "cannot resize $file->{name}: $!\n";
         # The time from before the reading, so that the next pass sees each later change.
         system('touch', '-m', '-d', "\@$file->{time}", "$job->{to}$file->{name}") == 0 or die "cannot set the time of $file->{name}\n";
@@ -93,15 +103,30 @@ sub is_equal {
     return for_each_difference($source, $copy, sub { 0 });
 }
 
-# True if the copy is missing, or has another size or time. Perl's own stat has only whole seconds.
+# True if the copy is missing, or has another size, time or other names. Perl's own stat has only whole seconds.
 sub is_stale {
     my ($job, $file) = @_;
     my $copy = "$job->{to}$file->{name}";
-    return 1 if (grep { -l } parents_of($job->{to}, $file->{name})) || !lstat $copy || !-f _;
+    return 1 if count_names($job->{to}, $file) != 1 + @{ $file->{links} };
     open my $handle, '-|', 'find', $copy, '-printf', '%s %T@' or die "cannot run find: $!\n";
     my $found = readline $handle;
     close $handle or die "cannot read the time of $copy\n";
     return $found ne "$file->{size} $file->{time}";
+}
+
+# Returns how many names of the file its copy has. 0 if that is missing, or if it also has a name that the file lacks.
+sub count_names {
+    my ($top, $file) = @_;
+    my ($inode, $links) = stat_copy($top, $file->{name}) or return 0;
+    my $count = grep { ((stat_copy($top, $_))[0] // '') eq $inode } names_of($file);
+    return $count == $links ? $count : 0;
+}
+
+# Returns the inode and the number of names of a regular file to which no symbolic link leads, or nothing.
+sub stat_copy {
+    my ($top, $name) = @_;
+    return if (grep { -l } parents_of($top, $name)) || !lstat "$top$name" || !-f _;
+    return (lstat _)[1, 3];
 }
 
 sub has_changed {
@@ -121,8 +146,21 @@ sub open_source {
     return;
 }
 
-# An earlier pass may have copied a link or a file where a directory is now. Nothing is written through such a link.
+# Opens the copy, and gives it all names of the file.
 sub create_copy {
+    my ($top, $file) = @_;
+    my $path = "$top$file->{name}";
+    clear_path($top, $file->{name}) if count_names($top, $file) == 0;
+    sysopen my $handle, $path, O_RDWR | O_CREAT | O_NOFOLLOW, oct 600 or die "cannot create $path: $!\n";
+    for my $name (@{ $file->{links} }) {
+        clear_path($top, $name);
+        link $path, "$top$name" or die "cannot create $top$name: $!\n";
+    }
+    return $handle;
+}
+
+# An earlier pass may have copied a link or a file where a directory is now. Nothing is written through such a link.
+sub clear_path {
     my ($top, $name) = @_;
     for my $parent (parents_of($top, $name)) {
         next if lstat $parent && -d _;
@@ -130,12 +168,9 @@ sub create_copy {
         mkdir $parent, oct 700 or die "cannot create $parent: $!\n";
     }
     my $path = "$top$name";
-    my $links = (lstat $path)[3];
-    if (defined $links && !(-f _ && $links == 1)) {
-        system('rm', '-rf', '--one-file-system', $path) == 0 or die "cannot replace $path\n";
-    }
-    sysopen my $handle, $path, O_RDWR | O_CREAT | O_NOFOLLOW, oct 600 or die "cannot create $path: $!\n";
-    return $handle;
+    return if !lstat $path;
+    system('rm', '-rf', '--one-file-system', $path) == 0 or die "cannot replace $path\n";
+    return;
 }
 
 sub parents_of {
@@ -175,6 +210,14 @@ sub read_at {
     sysseek $handle, $offset, SEEK_SET or die "cannot seek in a sparse file: $!\n";
     defined sysread $handle, my $chunk, $length or die "cannot read a sparse file: $!\n";
     return $chunk;
+}
+
+# Reads the chunk again, so that each byte of the copy has been compared after one pass.
+sub write_checked {
+    my ($file, $copy, $offset, $chunk) = @_;
+    write_at($copy, $offset, $chunk) or die "cannot write $file->{name}: $!\n";
+    read_at($copy, $offset, length $chunk) eq $chunk or die "the copy of $file->{name} differs from what was written\n";
+    return 1;
 }
 
 sub write_at {

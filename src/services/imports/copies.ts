@@ -11,14 +11,7 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/front.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
-import {
-  type Comparison,
-  type CopyPair,
-  type Directories,
-  type Equality,
-  markTime,
-  type Series,
-} from './directories.js';
+import { type Comparison, type CopyPair, type Directories, markTime, type Series } from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
 
@@ -135,7 +128,7 @@ export class Copies {
     const { directory } = source;
     const hasChanged = (pair: CopyPair) => this.#directories.hasChanged(ctx, pair, changedSince);
     if (!(await this.#withBoth(ctx, source, directory, hasChanged))) return;
-    await this.update(ctx, source);
+    await this.#copy(ctx, source, directory, { changedSince });
     if ((await this.#findDifference(ctx, source, directory, { changedSince })) === null) return;
     await this.verify(ctx, source);
   }
@@ -201,13 +194,13 @@ export class Copies {
     return `${name.slice(0, MAX_PREFIX_LENGTH)}-unverified-${this.#operation.id}`;
   }
 
-  async #copy(ctx: Ctx, source: Measured, from: string, equality: Equality): Promise<void> {
+  async #copy(ctx: Ctx, source: Measured, from: string, comparison: Comparison): Promise<void> {
     const { bytes, size } = source;
     const progress = (share: number) => {
       // A pass that finds nothing to copy stays at 0.
       if (share > 0) this.#operation.reportProgress(Math.round(share * bytes), bytes);
     };
-    const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
+    const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, comparison, progress);
     await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
       if (hasCode(cause, 'conflict')) throw this.#withRemedy(source, cause);
       if (!hasCode(cause, 'no_space')) throw cause;

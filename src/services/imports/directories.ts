@@ -72,7 +72,8 @@ export type Equality = 'times' | 'contents';
 
 /**
  * With `changedSince`, only the files count that have changed in either directory since then, and by their
- * bytes. It is in milliseconds since 1970.
+ * bytes. It is in milliseconds since 1970. Such a comparison must follow a copy with the same value, because
+ * only that copy compares the bytes of large files. So they are read once.
  */
 export type Comparison = Equality | { readonly changedSince: number };
 
@@ -117,7 +118,7 @@ export interface Directories {
    * below it. Files may change meanwhile.
    * @throws `no_space`
    */
-  copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void>;
+  copy(ctx: Ctx, pair: CopyPair, comparison: Comparison, progress: (share: number) => void): Promise<void>;
   /** Returns the name of a file that differs, or null if none does. */
   compare(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<string | null>;
   /** True if anything in either directory has changed since this time. Much faster than a comparison. */
@@ -296,15 +297,20 @@ export class JobDirectories implements Directories {
     return { bytes, files };
   }
 
-  async copy(ctx: Ctx, pair: CopyPair, equality: Equality, progress: (share: number) => void): Promise<void> {
+  async copy(
+    ctx: Ctx,
+    pair: CopyPair,
+    comparison: Comparison,
+    progress: (share: number) => void,
+  ): Promise<void> {
     const { directory } = pair.from;
     if (pair.to.startsWith(path.join(directory, '/')))
       throw new AppError('conflict', `${directory} contains the new volume: import a directory below it`);
     const end = await this.#runIfSame(ctx, pair.from, {
       command: [
-        ...withoutHoles('copy', equality),
+        ...withoutHoles('copy', comparison),
         ...RSYNC,
-        BY[equality],
+        comparison === 'contents' ? BY.contents : BY.times,
         '--info=progress2',
         '--no-inc-recursive',
       ],
@@ -452,9 +458,11 @@ export class JobDirectories implements Directories {
 
 /** Returns the words before a command that keep rsync from large holes (plugin/roles/SparseFiles.pm). */
 function withoutHoles(action: 'copy' | 'compare', comparison: Comparison): string[] {
-  const sinceMs = typeof comparison === 'string' ? BYTES_COUNT_SINCE[comparison] : comparison.changedSince;
   const perl = ['perl', '-I/usr/local/lib/openebs', '-MSparseFiles', '-e', 'SparseFiles::run(@ARGV)', '--'];
-  return [...perl, action, String(sinceMs / 1000)];
+  if (typeof comparison === 'string')
+    return [...perl, action, 'costly', String(BYTES_COUNT_SINCE[comparison] / 1000)];
+  const sinceMs = action === 'copy' ? comparison.changedSince : BYTES_COUNT_SINCE.times;
+  return [...perl, action, 'all', String(sinceMs / 1000)];
 }
 
 function containerFor(name: string, series: Series): SharedContainer {

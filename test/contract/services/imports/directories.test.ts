@@ -213,15 +213,41 @@ describe('with real programs', () => {
       expect(await host.directories.compare(ctx, pair, 'contents'), change).toBeNull();
     }
 
-    writeAt(2 ** 42, 'late');
-    run('touch', '-r', copied, file);
-    expect(await host.directories.compare(ctx, pair, 'times')).toBeNull();
-    for (const comparison of ['contents', { changedSince: 0 }] as const)
-      expect(await host.directories.compare(ctx, pair, comparison)).toBe(name);
-    await host.directories.copy(ctx, pair, 'contents', () => undefined);
-    expect(stateOf(copied)).toEqual(stateOf(file));
+    for (const comparison of ['contents', { changedSince: 0 }] as const) {
+      writeAt(2 ** 42, comparison === 'contents' ? 'late' : 'last');
+      run('touch', '-r', copied, file);
+      expect(await host.directories.compare(ctx, pair, 'times')).toBeNull();
+      expect(await host.directories.compare(ctx, pair, 'contents')).toBe(name);
+      await host.directories.copy(ctx, pair, comparison, () => undefined);
+      expect(stateOf(copied)).toEqual(stateOf(file));
+    }
     expect(await host.directories.compare(ctx, pair, { changedSince: 0 })).toBeNull();
     expect([fs.statSync(copied).blocks < 1000, fs.readdirSync(outside)]).toEqual([true, []]);
+  });
+
+  it('keeps the names of a file with 1 TiB of holes linked, with each kind of change', async () => {
+    const { host, pair } = await startWithFiles('truncate -s 1T m; echo rows >>m; mkdir d; ln m d/z');
+    const list = "find . -type f -printf '%p %n %s %T@ ' -exec tail -c 5 {} ';' | sort";
+    const stateOf = (top: string) => run('sh', '-ec', `cd ${top}; ${list}`);
+    const split = 'rm m; truncate -r a m; echo else >>m; truncate -r a m; touch -r a m';
+    for (const change of ['ln m a', 'echo more >>a', split, 'ln -f m d/z', 'rm d/z', 'ln -f a m']) {
+      run('sh', '-ec', `cd ${pair.from.directory}; ${change}`);
+      expect(await host.directories.compare(ctx, pair, 'times'), change).not.toBeNull();
+      await host.directories.copy(ctx, pair, 'times', () => undefined);
+      expect(stateOf(pair.to), change).toBe(stateOf(pair.from.directory));
+      expect(await host.directories.compare(ctx, pair, 'contents'), change).toBeNull();
+    }
+  });
+
+  it('reads a large file that has changed since a time in the copy, and not again in the comparison', async () => {
+    const { host, pair } = await startWithFiles('yes | head -c 70M >table');
+    const [file, copied] = [`${pair.from.directory}/table`, `${pair.to}/table`];
+    run('sh', '-ec', 'echo rows | dd of=$0 bs=1M seek=33 conv=notrunc; touch -r $1 $0', file, copied);
+    expect(await host.directories.compare(ctx, pair, { changedSince: 0 })).toBeNull();
+    await host.directories.copy(ctx, pair, { changedSince: 0 }, () => undefined);
+    run('cmp', file, copied);
+    run('touch', file);
+    expect(await host.directories.compare(ctx, pair, { changedSince: 0 })).toBe('table');
   });
 
   it('notices each kind of change since a time, in either directory', async () => {

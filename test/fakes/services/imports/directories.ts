@@ -75,9 +75,10 @@ export function createFakeDirectories(
     inSeries: (_ctx, _series, work) => work(),
     inspect: (ctx, directory) => job('inspect', ctx, () => inspect(directory)),
     measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
-    copy: (ctx, pair, equality) =>
+    copy: (ctx, pair, comparison) =>
       job('copy', ctx, () => {
-        if (!differs(pair, equality)) return;
+        // No file here is large.
+        if (!differs(pair, comparison === 'contents' ? 'contents' : 'times')) return;
         if (pair.from.isVolumeItself) directories.set(pair.to, readOrigin(pair));
         else copies.set(idOf(pair), readOrigin(pair));
       }),
