@@ -150,8 +150,8 @@ export abstract class DockerClient {
   abstract usedMemoryBytes(ctx: Ctx, containerId: string): Promise<number>;
 
   /**
-   * What a container has added or changed outside of its mounts, with the directories above, and with its
-   * mountpoints. Empty if the container is gone.
+   * What a container has added, changed or deleted outside of its mounts, with the directories above, and
+   * with its mountpoints. Empty if the container is gone.
    * @param maxBytes of the engine's answer
    * @throws TooManyChangesError if the list is too long
    */

@@ -13,6 +13,8 @@ export interface ChangedPath {
   readonly path: string;
   /** False if the image has this path too. */
   readonly isAdded: boolean;
+  /** Set if only the image has it. */
+  readonly isDeleted?: boolean;
 }
 
 type Answer = Readable & { readonly headers: IncomingHttpHeaders };
@@ -50,8 +52,11 @@ export function readChangedPaths(
     if (bytes.length > maxBytes) throw new TooManyChangesError(id);
     return asList(parseJson(bytes.toString()))
       .map(asObject)
-      .filter(({ Kind }) => Kind !== KINDS.deleted)
-      .map(({ Kind, Path }) => ({ path: asText(Path), isAdded: Kind === KINDS.added }));
+      .map(({ Kind, Path }) => ({
+        path: asText(Path),
+        isAdded: Kind === KINDS.added,
+        ...(Kind === KINDS.deleted && { isDeleted: true }),
+      }));
   };
   return call(
     ctx,

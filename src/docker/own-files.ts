@@ -1,13 +1,14 @@
 /**
  * Gives a container's own files to its successor with the same image. These are the files that it has added
- * or changed outside of its mounts. The engine cannot delete a file, so those of the image all come back.
+ * or changed outside of its mounts. The engine cannot delete a file, so those of the image all come back,
+ * and each plan names them.
  */
 import { posix } from 'node:path';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { isWithin } from '../lib/paths.js';
 import { size } from '../lib/size.js';
-import { forShell } from '../lib/text.js';
+import { few, forShell, plain } from '../lib/text.js';
 import type { DockerClient } from './client.js';
 import { leavesOf, TooManyChangesError } from './container-layer.js';
 import type { SavedContainer } from './saved-container.js';
@@ -21,39 +22,63 @@ const MAX_BYTES = 2 ** 30;
 const MAX_LIST_BYTES = 8 * 2 ** 20;
 /** Nearly each container changes these. Alone, they are not worth reading all files of its image. */
 const OF_EACH_START = /^(\/var)?\/(run(\/|$)|tmp$)|\/sbin\/docker-init$/;
+/** No program minds if such a file comes back. */
+const DISPOSABLE = /^(\/var)?\/(run|tmp|cache)\//;
 /** As in Linux. */
 const MAX_LINKS = 40;
 
-/** Returns why the files of a container cannot be kept, with the remedy; null if they can. */
-export async function describeExcess(
+/** What the successor of a container would get wrong. Each text has its remedy. */
+export interface OwnFilesCheck {
+  /** Why its files cannot be kept. */
+  readonly excess?: string;
+  /** Names the files of the image that it has deleted. */
+  readonly warning?: string;
+}
+
+export async function checkOwnFiles(
   ctx: Ctx,
   engine: DockerClient,
   { id, name }: Named,
-): Promise<string | null> {
+): Promise<OwnFilesCheck> {
   const describe = (amount: string) =>
     `container ${name} has ${amount} outside of its mounts, too much to copy into its successor ("docker diff ${forShell(name)}" lists it). ` +
     'Move what you need into a mount. Then discard the rest: create the container again, for example with "docker compose up -d --force-recreate"';
   const bytes = await engine.layerBytes(ctx, id);
-  if (bytes > MAX_BYTES) return describe(size(bytes));
+  if (bytes > MAX_BYTES) return { excess: describe(size(bytes)) };
   try {
-    await engine.changedPaths(ctx, id, MAX_LIST_BYTES);
-    return null;
+    const deleted = (await engine.changedPaths(ctx, id, MAX_LIST_BYTES))
+      .filter(({ isDeleted, path }) => isDeleted && !DISPOSABLE.test(path))
+      .map(({ path }) => path);
+    return deleted.length === 0 ? {} : { warning: describeDeleted(name, deleted) };
   } catch (reason) {
-    if (reason instanceof TooManyChangesError) return describe('very many files');
+    if (reason instanceof TooManyChangesError) return { excess: describe('very many files') };
     throw reason;
   }
 }
 
-/** @throws `conflict` if the files of one of these containers cannot be kept */
-export async function rejectExcess(
+function describeDeleted(name: string, paths: readonly string[]): string {
+  return (
+    `container ${name} has deleted files of its image, which come back in its successor: ${plain(few(paths, 10))} ` +
+    `("docker diff ${forShell(name)}" marks them with D). Delete them again afterwards, or first build an image without them`
+  );
+}
+
+/**
+ * Returns the warnings for containers that are about to be replaced.
+ * @throws `conflict` if the files of one of them cannot be kept
+ */
+export async function checkSuccessors(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly Named[],
-): Promise<void> {
+): Promise<string[]> {
+  const warnings: string[] = [];
   for (const container of containers) {
-    const excess = await describeExcess(ctx, engine, container);
-    if (excess !== null) throw new AppError('conflict', excess);
+    const { excess, warning } = await checkOwnFiles(ctx, engine, container);
+    if (excess !== undefined) throw new AppError('conflict', excess);
+    if (warning !== undefined) warnings.push(warning);
   }
+  return warnings;
 }
 
 /**
@@ -69,7 +94,9 @@ export async function readOwnFiles(
   // A read-only container has only mountpoints, and the engine would refuse to write them.
   if (inspected === null || inspected.HostConfig['ReadonlyRootfs'] === true) return null;
   const mountpoints = inspected.Mounts.map(({ Destination }) => Destination);
-  const changes = await engine.changedPaths(ctx, id, 2 * MAX_LIST_BYTES);
+  const changes = (await engine.changedPaths(ctx, id, 2 * MAX_LIST_BYTES)).filter(
+    ({ isDeleted }) => !isDeleted,
+  );
   const isOwn = (path: string) => !mountpoints.some((one) => isWithin(path, posix.resolve('/', one)));
   if (!leavesOf(changes).some(({ path }) => isOwn(path) && !OF_EACH_START.test(path))) return null;
   const paths = changes.map(({ path }) => path).filter(isOwn);

@@ -43,6 +43,8 @@ export interface FakeContainer {
   networkIds?: Map<string, unknown>;
   /** Path -> bytes of the files that it has written outside of its mounts. */
   written?: ReadonlyMap<string, number>;
+  /** The paths of its image that it has deleted. */
+  deleted?: readonly string[];
 }
 
 /** Counts for all engines, so that two of them never choose the same ID. */
@@ -266,7 +268,10 @@ export class MemoryEngine extends DockerClient {
     const paths = new Set([...(container?.written?.keys() ?? []), ...mountpoints]);
     for (const path of paths) paths.add(dirname(path));
     paths.delete('/');
-    return Promise.resolve(Array.from(paths, (path) => ({ path, isAdded: !this.imagePaths.has(path) })));
+    return Promise.resolve([
+      ...Array.from(paths, (path) => ({ path, isAdded: !this.imagePaths.has(path) })),
+      ...(container?.deleted ?? []).map((path) => ({ path, isAdded: false, isDeleted: true })),
+    ]);
   }
 
   layerBytes(_ctx: unknown, id: string): Promise<number> {

@@ -14,7 +14,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { nameOf } from '../../docker/containers.js';
-import { rejectExcess } from '../../docker/own-files.js';
+import { checkSuccessors } from '../../docker/own-files.js';
 import { saveContainer } from '../../docker/saved-container.js';
 import type { Container } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -22,7 +22,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { few, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Core } from '../core.js';
-import { type CopyPair, type Directories, markTime } from './directories.js';
+import { type Comparison, type CopyPair, type Directories, markTime } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
 import { inspectUsers, RecreatedUsers, replacedAmong, saveAll } from './users.js';
 
@@ -69,7 +69,7 @@ export class Export {
   async copy(ctx: Ctx): Promise<void> {
     const users = (await this.#findUsers(ctx, { rejectsOthers: true })).map(saveContainer);
     for (const name of this.#names()) await this.#core.pathMounts.rejectMountsBelow(name);
-    await rejectExcess(ctx, this.#core.engine, replacedAmong(users, this.#names()));
+    await checkSuccessors(ctx, this.#core.engine, replacedAmong(users, this.#names()));
     await this.#forEachPair(ctx, 'in use', (pair) => this.#copy(ctx, pair, 'times'));
   }
 
@@ -85,7 +85,7 @@ export class Export {
     // From here on, no program of the host can write to a volume.
     await this.#operation.containers.unmountPaths(ctx, this.#names());
     await this.#forEachPair(ctx, 'stopped', async (pair) => {
-      await this.#copy(ctx, pair, 'times');
+      await this.#copy(ctx, pair, { changedSince });
       if ((await this.#directories.compare(ctx, pair, { changedSince })) !== null)
         await this.#makeEqual(ctx, pair);
     });
@@ -194,9 +194,9 @@ export class Export {
     });
   }
 
-  #copy(ctx: Ctx, pair: CopyPair, equality: 'times' | 'contents'): Promise<void> {
+  #copy(ctx: Ctx, pair: CopyPair, comparison: Comparison): Promise<void> {
     return this.#directories
-      .copy(ctx, pair, equality, () => undefined)
+      .copy(ctx, pair, comparison, () => undefined)
       .catch((cause: unknown) => {
         if (!hasCode(cause, 'no_space')) throw cause;
         const text = `${cause.message} on the disk of ${path.dirname(pair.to)}: free space there, for example with "docker openebs project prune ${this.#plan.project}"`;

@@ -12,14 +12,15 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
+import { forShell } from '../../lib/text.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater } from '../../operations/populating/populator.js';
 import { ensureLabels } from '../../volumes/labels.js';
 import type { Core } from '../core.js';
 import { AT_ONCE, Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
-import type { KeptOriginal } from './kept-originals.js';
-import { Originals } from './originals.js';
+import { describeUnhidden, type KeptOriginal, KeptOriginals } from './kept-originals.js';
+import { keptDirectoryOf, Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, recordedImportPlan, type Source } from './plan.js';
 import {
   finalErrorOf,
@@ -238,23 +239,15 @@ class Import {
   }
 
   async finish(ctx: Ctx): Promise<void> {
-    const remarks: string[] = [];
-    // A project lists the originals that are set aside.
-    const isListed = (one: Source) => this.#plan.protection !== undefined && keptNameOf(one) !== undefined;
-    for (const source of this.#sources().filter((one) => !isListed(one))) {
-      const size = describeSize(source.size, this.#plan.options);
-      const original = await this.#originals.describe(ctx, source);
-      remarks.push(`volume ${source.name} ${size}, and its original ${original}`);
-    }
-    for (const { Name } of await this.#originals.volumesWithLateFiles(ctx))
-      remarks.push(`the local volume ${Name} has what containers wrote while the plugin was down`);
-    await this.#operation.remark(ctx, ...remarks, ...this.#operation.checkpoint().warnings);
+    await this.#remarkOnResult(ctx);
     const names = this.#plan.sources.map(({ name }) => name);
     const ofPaths = await this.#core.pathMounts.mount(ctx, names).then(
       () => [],
       (reason: unknown) => [AppError.from(reason).message],
     );
     const problems = [...ofPaths, ...(await this.#operation.containers.resume(ctx))];
+    // Only now, so that the containers do not wait for it. A project hides its originals itself.
+    if (this.#plan.project === undefined) await this.#remarkOnResult(ctx, await this.#hideOriginals(ctx));
     if (problems.length > 0)
       throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);
   }
@@ -283,6 +276,48 @@ class Import {
       ...problems,
       ...cleanupErrors.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`),
     );
+  }
+
+  /** Takes them out of Docker's directory of volumes. Returns for each such volume where its files are. */
+  async #hideOriginals(ctx: Ctx): Promise<Map<string, string>> {
+    const kept = new KeptOriginals(this.#core, () => this.#directories);
+    const hidden = new Map<string, string>();
+    for (const original of await this.keptOriginals(ctx)) {
+      const source = this.#plan.sources.find(({ keptAs }) => keptAs === original.name);
+      if (source === undefined) continue;
+      try {
+        const directory = await kept.hideBehindName(ctx, original, keptDirectoryOf(source));
+        if (directory !== null) hidden.set(original.name, directory);
+      } catch (err) {
+        ctx.signal.throwIfAborted();
+        ctx.log.warn({ volume: original.name, err }, "cannot take an original out of Docker's volumes");
+      }
+    }
+    return hidden;
+  }
+
+  /** @param hidden the result of `#hideOriginals`, once that has run */
+  async #remarkOnResult(ctx: Ctx, hidden?: ReadonlyMap<string, string>): Promise<void> {
+    const remarks: string[] = [];
+    // A project lists the originals that are set aside.
+    const isListed = (one: Source) => this.#plan.protection !== undefined && keptNameOf(one) !== undefined;
+    for (const source of this.#sources().filter((one) => !isListed(one))) {
+      const { keptAs = '' } = source;
+      const directory = hidden?.get(keptAs);
+      const size = describeSize(source.size, this.#plan.options);
+      const original =
+        directory === undefined
+          ? await this.#originals.describe(ctx, source)
+          : `is kept in ${directory}, which the local volume ${keptAs} shows`;
+      remarks.push(`volume ${source.name} ${size}, and its original ${original}`);
+      const advice = `when everything works, free that space: docker volume rm ${keptAs}`;
+      if (directory !== undefined) remarks.push(`${advice} && sudo rm -r ${forShell(directory)}`);
+      else if (hidden && (await this.#originals.isKept(ctx, source)))
+        remarks.push(describeUnhidden(keptAs), advice);
+    }
+    for (const { Name } of await this.#originals.volumesWithLateFiles(ctx))
+      remarks.push(`the local volume ${Name} has what containers wrote while the plugin was down`);
+    await this.#operation.remark(ctx, ...remarks, ...this.#operation.checkpoint().warnings);
   }
 
   /** A source with a failure is neither back nor lost, so its copy stays as it is. */

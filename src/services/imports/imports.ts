@@ -2,7 +2,7 @@
 import type { Parent } from '../../cluster/state/operation-record.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
-import { rejectExcess } from '../../docker/own-files.js';
+import { checkSuccessors } from '../../docker/own-files.js';
 import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
@@ -16,6 +16,7 @@ import { importKind, type ReplaceHook } from './import-kind.js';
 import { KeptOriginals } from './kept-originals.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { LocalNames } from './local-names.js';
+import { describeNewPath, describeReaders } from './other-backups.js';
 import { Replacements } from './replacements.js';
 import { findUsers, localNames, replacedAmong } from './users.js';
 
@@ -35,9 +36,11 @@ export interface BegunImport {
   readonly operation: string;
   /** The local volumes that will keep the originals. */
   readonly originals: readonly string[];
+  /** What the user must know before containers stop. */
+  readonly warnings: readonly string[];
 }
 
-export interface ImportPreview extends Pick<BegunImport, 'originals'> {
+export interface ImportPreview extends Pick<BegunImport, 'originals' | 'warnings'> {
   /** The names of those that it creates again. */
   readonly containers: readonly string[];
 }
@@ -73,10 +76,11 @@ export class Imports {
    */
   async importVolume(ctx: Ctx, request: VolumeImportRequest): Promise<BegunImport> {
     const running = await this.#findRunning(ctx, request);
-    if (running !== undefined) return begunOf(running, running.parameters);
+    if (running !== undefined)
+      return { operation: running.id, originals: originalsOf(running.parameters), warnings: [] };
     const plan = await this.#planOf(ctx, request);
-    await this.check(ctx, plan);
-    return begunOf(await this.begin(ctx, request.volume, plan), plan);
+    const { originals, warnings } = await this.#preview(ctx, plan);
+    return { operation: (await this.begin(ctx, request.volume, plan)).id, originals, warnings };
   }
 
   /**
@@ -84,8 +88,19 @@ export class Imports {
    * @throws what that throws
    */
   async previewVolume(ctx: Ctx, request: VolumeImportRequest): Promise<ImportPreview> {
-    const plan = await this.#planOf(ctx, request);
-    return { originals: originalsOf(plan), containers: await this.check(ctx, plan) };
+    return this.#preview(ctx, await this.#planOf(ctx, request));
+  }
+
+  async #preview(ctx: Ctx, plan: ImportPlan): Promise<ImportPreview> {
+    const checked = await this.check(ctx, plan);
+    const leaving = plan.sources.filter(({ keptAs }) => keptAs !== undefined);
+    const directories = leaving.map(({ directory }) => directory);
+    const warnings = [
+      ...leaving.map(({ directory, name }) => `for your own backup: ${describeNewPath(name, directory)}`),
+      ...(await describeReaders(ctx, this.#core, directories)),
+      ...checked.warnings,
+    ];
+    return { originals: originalsOf(plan), containers: checked.containers, warnings };
   }
 
   async #planOf(
@@ -105,7 +120,7 @@ export class Imports {
    * nothing.
    * @throws what `importVolume` throws
    */
-  async check(ctx: Ctx, plan: ImportPlan): Promise<string[]> {
+  async check(ctx: Ctx, plan: ImportPlan): Promise<Omit<ImportPreview, 'originals'>> {
     rejectUnfitOptions(plan.options);
     for (const source of plan.sources) {
       await this.#rejectNameConflict(ctx, source);
@@ -113,8 +128,8 @@ export class Imports {
     }
     const { engine } = this.#core;
     const users = await findUsers(ctx, engine, plan);
-    await rejectExcess(ctx, engine, replacedAmong(users, localNames(plan)));
-    return users.map(({ name }) => name);
+    const warnings = await checkSuccessors(ctx, engine, replacedAmong(users, localNames(plan)));
+    return { containers: users.map(({ name }) => name), warnings };
   }
 
   /** Begins an import that has passed `check`. */
@@ -175,10 +190,6 @@ export class Imports {
   #host(): string {
     return this.#core.records.nodeName(this.#core.node);
   }
-}
-
-function begunOf({ id }: OperationRecord, plan: ImportPlan): BegunImport {
-  return { operation: id, originals: originalsOf(plan) };
 }
 
 function originalsOf({ sources }: ImportPlan): string[] {

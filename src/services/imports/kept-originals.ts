@@ -26,6 +26,11 @@ export const keptOriginalShape = z.object({
 });
 export type KeptOriginal = z.infer<typeof keptOriginalShape>;
 
+/** For a local volume that `hide` has left. */
+export function describeUnhidden(name: string): string {
+  return `warning: the original ${name} stays among Docker's volumes, where a backup job may take it for the live data`;
+}
+
 export class KeptOriginals {
   readonly #core: Core;
   readonly #directoriesOf: DirectoriesOf;
@@ -58,12 +63,38 @@ export class KeptOriginals {
     const from = await this.find(ctx, original);
     if (from === null || (await this.#usersOf(ctx, name, from)).length > 0) return null;
     const directories = this.#directoriesOf(operation);
-    const to = `${await directories.hidingPlaceOf(ctx, from)}/${name}-${operation}`;
+    const to = await this.#hiddenPathOf(ctx, original, from);
     // If that directory is a disk of its own, Docker would take the hidden one for a volume.
     if (isWithin(to, path.join(from, '../..'))) return null;
     await directories.hide(ctx, { from, to });
     const isMoved = (await directories.inspect(ctx, to))?.identity === identity;
     return isMoved ? { ...original, kind: 'directory', name: to } : null;
+  }
+
+  /**
+   * Like `hide`, but the volume then is a bind mount of the hidden directory, so its name still leads to the
+   * files. Returns that directory; null if the files have stayed, or are gone. It can be repeated.
+   * @param from Docker's directory for the volume
+   */
+  async hideBehindName(ctx: Ctx, original: KeptOriginal, from: string): Promise<string | null> {
+    const { engine } = this.#core;
+    const { identity, name, operation } = original;
+    if ((await this.hide(ctx, original)) !== null) await this.delete(ctx, original);
+    const device = await this.#hiddenPathOf(ctx, original, from);
+    if ((await this.#directoriesOf(operation).inspect(ctx, device))?.identity !== identity) return null;
+    // Without the label, because `find` must not take the empty mountpoint for the original.
+    if ((await engine.inspect(ctx, 'volumes', name)) === null)
+      await engine.create(ctx, 'volumes', name, {
+        Driver: 'local',
+        DriverOpts: { type: 'none', o: 'bind', device },
+      });
+    return device;
+  }
+
+  /** Asks about the parent of `from`, whose own parent exists also after the volume was removed. */
+  async #hiddenPathOf(ctx: Ctx, { name, operation }: KeptOriginal, from: string): Promise<string> {
+    const place = await this.#directoriesOf(operation).hidingPlaceOf(ctx, path.dirname(from));
+    return `${place}/${name}-${operation}`;
   }
 
   /**

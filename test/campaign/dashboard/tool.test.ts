@@ -18,6 +18,7 @@ let page: Page;
 let origin: string;
 
 const EXIT_ONCE = 'until rm /data/exit; do sleep 1; done; exit 1';
+const WITHOUT_BACKUPS = 'Protect without backups';
 const MOUNTS = ['./data:/data', './config:/etc/shop'];
 
 const deploy = async (application: Application, web: object = {}, more: object = {}) => {
@@ -74,6 +75,9 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await page.getByRole('link', { name: 'shop' }).first().click();
     await shows(page.locator('.reason'), /Snapshot: disabled, because .* Protect it first/);
     await button('Protect').click();
+    await shows(dialog().getByRole('status'), 'nothing was changed: there is no repository');
+    await button('Close').click();
+    await button(WITHOUT_BACKUPS).click();
     await dialog().getByText('Protect shop?').waitFor();
     expect(await dialog().innerText()).toMatch(/\/srv\/shop\/data .*becomes volume shop_data/);
     await shoot('protect');
@@ -82,18 +86,18 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
   });
 
   it('is refused a plan that the application has outgrown, and sees the result of the next one', async () => {
-    await button('Protect').click();
+    await button(WITHOUT_BACKUPS).click();
     await dialog().getByText('Protect shop?').waitFor();
     await deploy(shop, { volumes: [...MOUNTS, 'cache:/cache'] }, { volumes: { cache: {} } });
-    await button('Protect', dialog()).click();
+    await button(WITHOUT_BACKUPS, dialog()).click();
     await shows(dialog().getByRole('status'), 'has changed since its plan was shown');
     await shoot('stale-plan');
     await button('Close').click();
     expect(await host.ok('volume', 'ls', '-q', '--filter', 'driver=openebs:latest')).toBe('');
     await deploy(shop);
     await host.ok('volume', 'rm', 'shop_cache');
-    await button('Protect').click();
-    await button('Protect', dialog()).click();
+    await button(WITHOUT_BACKUPS).click();
+    await button(WITHOUT_BACKUPS, dialog()).click();
     await dialog().getByRole('status').getByText('before each update').waitFor();
     await shoot('protected');
     const { height, y } = (await button('Close').boundingBox())!;

@@ -79,13 +79,17 @@ it('keeps every kind of file of a local volume and of a directory, and the origi
   for (const name of ['trusted.note=kept', 'user.root', 'security.capability', 'posix_acl_default'])
     expect(before[0]).toContain(name);
 
-  expect(await openebsOk(host, typed('import pgdata'))).toContain('docker volume rm pgdata-original');
+  const printed = await openebsOk(host, typed('import pgdata'));
+  const [, removal = printed] = /docker volume rm pgdata-original && sudo (rm -r \S+)/.exec(printed) ?? [];
+  const keptAt = await host.ok('volume', 'inspect', '-f', '{{.Mountpoint}}', 'pgdata-original');
+  expect(await host.shellOk(`find ${keptAt} -mindepth 1`)).toBe('');
   await openebsOk(host, `${typed('--from').replace('/srv/', '/var/lib/')} -o fs=xfs -o size=300M`);
   expect(await volumes()).toBe('pgdata openebs:latest\npgdata-original local\nuploads openebs:latest');
   expect([await describeFiles('pgdata'), await describeFiles('uploads')]).toEqual(before);
   expect([await describeFiles('pgdata-original'), await describeFiles('/var/lib/uploads')]).toEqual(before);
   expect(await host.ok('volume', 'inspect', '-f', '{{.Labels.team}}', 'pgdata')).toBe('red');
   await host.shellOk(blockOf('volumes#bring-your-data', 'volume rm'));
+  await host.shellOk(removal);
   expect(await describeFiles('pgdata')).toBe(before[0]);
 });
 

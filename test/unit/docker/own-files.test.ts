@@ -3,7 +3,7 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { expect, it, vi } from 'vitest';
 import { TooManyChangesError } from '../../../src/docker/container-layer.js';
-import { describeExcess, readOwnFiles, writeOwnFiles } from '../../../src/docker/own-files.js';
+import { checkOwnFiles, readOwnFiles, writeOwnFiles } from '../../../src/docker/own-files.js';
 import { readFilesAndLinks, type TarFile, type TarLink, writeTar } from '../../../src/docker/tar.js';
 import { MemoryEngine } from '../../fakes/memory-engine.js';
 import { ctx } from '../../fakes/volume-host.js';
@@ -68,7 +68,15 @@ it.each([{ isRunning: true }, { finishedAt: '2026-01-01T00:00:00Z' }])(
 
 it('refuses too many files as it does too many bytes', async () => {
   const { container, engine } = await engineWith(['a']);
-  expect(await describeExcess(ctx, engine, container)).toBeNull();
+  expect(await checkOwnFiles(ctx, engine, container)).toEqual({});
   vi.spyOn(engine, 'changedPaths').mockRejectedValue(new TooManyChangesError('app'));
-  expect(await describeExcess(ctx, engine, container)).toContain('container app has very many files');
+  expect((await checkOwnFiles(ctx, engine, container)).excess).toContain('container app has very many files');
+});
+
+it('names the files of the image that a container has deleted, but no temporary ones', async () => {
+  const { container, engine, read } = await engineWith([]);
+  container.deleted = ['/srv/install.php', '/tmp/build', '/var/cache/apt', '/etc/nginx/conf.d/default.conf'];
+  const { warning } = await checkOwnFiles(ctx, engine, container);
+  expect(warning).toContain('successor: /srv/install.php, /etc/nginx/conf.d/default.conf (');
+  expect(await read()).toBeNull();
 });

@@ -18,7 +18,7 @@ export const volumeImport: Command = withOptions({
   examples: ['volume import db --recreate', 'volume import uploads --from /srv/uploads'],
   details:
     'Chooses a size, copies the files with their owners, links, attributes and holes, and compares them. A local volume keeps\n' +
-    'its name, and its original stays as NAME-original until you remove it. Run it on the host that has the files.\n' +
+    'its name, and NAME-original shows its original until you delete that. Run it on the host that has the files.\n' +
     'An RBD image is neither copied nor formatted: it gets a new name, and its files move into its directory "data".',
   arguments: [{ type: text('NAME') }],
   options: {

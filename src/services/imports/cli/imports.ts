@@ -2,8 +2,15 @@
 import { realpath, stat } from 'node:fs/promises';
 import type { InputOf } from '../../../admin/contract.js';
 import { few, plain } from '../../../lib/text.js';
-import type { BegunImport, ImportPreview } from '../imports.js';
-import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
+import type { ImportPreview } from '../imports.js';
+import {
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Output,
+  printLines,
+  type Run,
+} from '../../../cli/command.js';
 import { outputOfPlan, type PlanOptions, reviewPlan } from '../../../cli/consent.js';
 import { followOperation } from '../../../cli/operations.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
@@ -32,23 +39,37 @@ export const importVolume: Run<VolumeImportOptions, JsonOf<typeof importedVolume
     options: parseOptArguments(options.opt),
     recreate: options.recreate,
   };
-  const dryRun = await reviewPlan(context, options, options.recreate ? `Import ${volume}?` : null, async () =>
-    describePlan(request, await context.admin.post('/v1/imports/volume-plans', request, BEGIN_TIMEOUT_MS)),
+  let plan: string[] = [];
+  const dryRun = await reviewPlan(
+    context,
+    options,
+    options.recreate ? `Import ${volume}?` : null,
+    async () => {
+      plan = describePlan(
+        request,
+        await context.admin.post('/v1/imports/volume-plans', request, BEGIN_TIMEOUT_MS),
+      );
+      return plan;
+    },
   );
   if (dryRun) return dryRun;
-  const begun = await context.admin.post('/v1/imports/volumes', request, BEGIN_TIMEOUT_MS);
-  return { document: { volume, ...begun }, text: `${volume}\n`, notes: await follow(context, begun) };
+  const { warnings, ...begun } = await context.admin.post('/v1/imports/volumes', request, BEGIN_TIMEOUT_MS);
+  const unseen = warnings.filter((line) => !plan.includes(line));
+  if (unseen.length > 0) printLines(context, unseen);
+  const { remarks } = await followOperation(context, begun.operation, COPY_TIMEOUT_MS);
+  return { document: { volume, ...begun }, text: `${volume}\n`, notes: [...remarks] };
 };
 
 function describePlan(
   { from, volume }: InputOf<'POST', '/v1/imports/volumes'>,
-  { containers, originals }: ImportPreview,
+  { containers, originals, warnings }: ImportPreview,
 ): string[] {
   const users = 'these containers are created again with their own files, and lose their logs';
   return [
     `the files of ${from ?? `the local volume ${volume}`} are copied into the new openebs volume ${volume}`,
     ...originals.map((name) => `the original stays as ${name}`),
     ...(containers.length > 0 ? [`${users}: ${few(containers, 50)}`] : []),
+    ...warnings,
   ];
 }
 
@@ -72,13 +93,6 @@ async function importImage(
   }
   const { remarks } = await admin.post('/v1/imports/images', request, BEGIN_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
-}
-
-/** Returns the notes about the result. */
-async function follow(context: CommandContext, { operation, originals }: BegunImport): Promise<string[]> {
-  const { remarks } = await followOperation(context, operation, COPY_TIMEOUT_MS);
-  const removal = `when everything works, free that space: docker volume rm ${originals.join(' ')}`;
-  return originals.length === 0 ? [...remarks] : [...remarks, removal];
 }
 
 async function findDirectory(typed: string): Promise<string> {

@@ -7,8 +7,23 @@ export const pageCommands: Readonly<Record<string, PageCommand>> = {
   async protect(query, context) {
     const names = [await findProject(context, query)];
     const { protectProject } = await import('./protection.js');
-    const choices = { pool: undefined, keep: [], convert: [], exclude: [], opt: [] };
-    return protectProject({ names, options: { ...choices, yes: false, dryRun: false } }, context);
+    const options = {
+      pool: undefined,
+      keep: [],
+      convert: [],
+      exclude: [],
+      opt: [],
+      yes: false,
+      dryRun: false,
+    };
+    const findObjections = async () =>
+      (await protectProject({ names, options: { ...options, dryRun: true } }, context)).notes ?? [];
+    // Only as the answer to an objection, because no button may end the backups of a project.
+    const declinesBackups = query['backup'] === 'none' && (await findObjections()).length > 0;
+    return protectProject(
+      { names, options: { ...options, opt: declinesBackups ? ['backup=none'] : [] } },
+      context,
+    );
   },
   async rollback(query, context) {
     const names = [await findProject(context, query), query['at'] ?? ''];

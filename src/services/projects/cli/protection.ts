@@ -15,8 +15,8 @@ import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few, plain } from '../../../lib/text.js';
-import type { ExportPlan } from '../../imports/front.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
+import type { RemovalPreview } from '../protection/protections.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { findOriginals, nameOriginals, notesOnOriginals } from './originals.js';
@@ -35,6 +35,8 @@ interface ProtectOptions extends PlanOptions {
 }
 
 const UNCHANGED = 'nothing was changed';
+/** This much is read again within seconds. */
+const BRIEF_BYTES = 2 ** 30;
 
 export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJson>> = async (
   { names: [project = ''], options },
@@ -67,11 +69,11 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
   const nothingNew = [`project ${project} is protected already, and has nothing new`];
   if (!plan.isNew) return report(open, false, nothingNew);
   printLines(context, text);
-  const isScript = options.yes || !context.input.isTerminal;
-  if (isScript && plan.objections.length > 0)
+  // A pipe and the dashboard can carry the consent, but not the offers that answer an objection.
+  const asksPerson = !options.yes && context.input.isTerminal && context.isOnScreen === true;
+  if (!asksPerson && plan.objections.length > 0)
     throw new Failure(exitCodes.usage, `${UNCHANGED}: ${plan.objections.join('. Also, ')}`);
   await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
-  const asksPerson = context.isOnScreen === true && !isScript;
   for (const { offerBeforeProtect } of asksPerson ? context.services : [])
     await offerBeforeProtect?.(context, plan.protection.options);
   const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
@@ -154,16 +156,25 @@ function factsOnPaths({ places }: ProtectionPlan): ProtectionPlan['facts'] {
   ];
 }
 
-function factsOnContainers({ recreated, restarted, stopped }: ProtectionPlan): ProtectionPlan['facts'] {
+function factsOnContainers(plan: ProtectionPlan): ProtectionPlan['facts'] {
+  const { recreated, restarted, stopped } = plan;
   const list = (names: readonly string[], why: string) => (names.length > 0 ? few(names, 20) + why : '');
   return [
-    ['stops', list(stopped, ', briefly')],
+    ['stops', list(stopped, `, ${describeStop(plan)}`)],
     [
       'replaces',
       list(recreated, ', because a local volume changes its driver. Files stay, and the logs are lost'),
     ],
     ['restarts', list(restarted, ', now and after each rollback: it mounts a parent directory')],
   ];
+}
+
+function describeStop({ places }: ProtectionPlan): string {
+  const converted = places.filter(({ volume }) => volume !== null);
+  const total = converted.reduce((sum, { bytes }) => sum + (bytes ?? 0), 0);
+  const how = 'while it checks each file, and reads again those that were written during the copy';
+  if (converted.some(({ hasMore }) => hasMore)) return how;
+  return total < BRIEF_BYTES ? 'briefly' : `${how}: up to ${size(total)}`;
 }
 
 function planOf(project: string, { place, reason, volume }: PlannedPlace): string {
@@ -208,7 +219,7 @@ export const unprotectProject: Run<PlanOptions, JsonOf<typeof unprotectedProject
   };
 };
 
-function describeExport({ conversions, lost = [] }: ExportPlan): string {
+function describeExport({ conversions, lost = [], warnings }: RemovalPreview): string {
   const rows = conversions.map(({ path, volume }) => [
     shownNameOf(volume),
     path ? plain(path) : 'a local volume',
@@ -221,6 +232,7 @@ function describeExport({ conversions, lost = [] }: ExportPlan): string {
       (path) =>
         `${plain(path)} stays empty and immutable, because its volume no longer exists. To begin anew there, run "chattr -i".\n`,
     ),
+    ...warnings.map((text) => `Warning: ${text}.\n`),
     'The schedules of the project end. Its backups stay.\n',
   ].join('');
 }

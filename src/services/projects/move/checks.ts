@@ -6,7 +6,7 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { GRAPHICS_CARD, pathsOf } from '../../../docker/container-spec.js';
 import { isSameImage } from '../../../docker/images.js';
-import { describeExcess } from '../../../docker/own-files.js';
+import { checkOwnFiles } from '../../../docker/own-files.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few, forShell, plain } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
@@ -62,8 +62,9 @@ export async function checkHost(
     findings.push(...(await checkTag(ctx, subject, image)));
   for (const network of definition.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
   for (const container of definition.containers) {
-    const excess = await describeExcess(ctx, deps.engine, container);
-    if (excess !== null) findings.push(loss(excess));
+    const { excess, warning } = await checkOwnFiles(ctx, deps.engine, container);
+    if (excess !== undefined) findings.push(loss(excess));
+    if (warning !== undefined) findings.push(note(warning));
   }
   const newVolumes: string[] = [];
   for (const volume of definition.volumes) {

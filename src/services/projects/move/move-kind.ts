@@ -26,7 +26,7 @@ import {
 } from '../../../operations/operation.js';
 import { releaseImages, releaseSentImages } from '../snapshots/kept-images.js';
 import { startContainers } from '../../../docker/lifecycle.js';
-import { describeExcess, readOwnFiles, writeOwnFiles } from '../../../docker/own-files.js';
+import { checkOwnFiles, readOwnFiles, writeOwnFiles } from '../../../docker/own-files.js';
 import { awaitStartup } from '../../../docker/startup.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -283,7 +283,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
 /** With `force`, the user has agreed to lose those that are too large. */
 async function sendOwnFiles(ctx: Ctx, { engine, hosts }: ProjectDeps, plan: Plan): Promise<void> {
   for (const container of plan.definition.containers) {
-    if (plan.force && (await describeExcess(ctx, engine, container)) !== null) continue;
+    if (plan.force && (await checkOwnFiles(ctx, engine, container)).excess !== undefined) continue;
     const read = () => readOwnFiles(ctx, engine, container.id);
     await writeOwnFiles(ctx, hosts.engineOf(plan.node), container.name, read);
   }

@@ -36,7 +36,7 @@ export function protectionRoutes(ctx: Ctx, protections: Protections) {
     }),
     post('/v1/projects/export-plans', {
       input: ofProject,
-      handle: ({ project }) => protections.planRemoval(ctx, project),
+      handle: ({ project }) => protections.previewRemoval(ctx, project),
     }),
     post('/v1/projects/exports', {
       input: ofProject,

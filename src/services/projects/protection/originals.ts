@@ -5,7 +5,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import type { Imports, KeptOriginal } from '../../imports/front.js';
+import { describeUnhidden, type Imports, type KeptOriginal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { parseProjectName } from '../model/name.js';
 import type { ProjectOriginal } from '../model/original.js';
@@ -63,10 +63,7 @@ export class ProjectOriginals {
 
   /** Returns a warning for each that `hide` has left. */
   async describeUnhidden(ctx: Ctx, project: string): Promise<string[]> {
-    return (await this.#findVolumes(ctx, project)).map(
-      ({ name }) =>
-        `warning: the original ${name} stays among Docker's volumes, where a backup job may take it for the live data`,
-    );
+    return (await this.#findVolumes(ctx, project)).map(({ name }) => describeUnhidden(name));
   }
 
   /** Leaves out those of an import that still runs. */

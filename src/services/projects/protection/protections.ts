@@ -1,10 +1,10 @@
 /** Begins `project protect` and `project unprotect` on the host of a project. */
 import type { Ctx } from '../../../context.js';
-import { rejectExcess } from '../../../docker/own-files.js';
+import { checkSuccessors } from '../../../docker/own-files.js';
 import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
-import type { Imports, ExportPlan } from '../../imports/front.js';
+import { type ExportPlan, type Imports, replacedAmong } from '../../imports/front.js';
 import { isProjectName } from '../model/name.js';
 import type { ProjectService } from '../snapshots/project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
@@ -23,6 +23,10 @@ import { defaultPoolOf } from './pool-choice.js';
 import { protectKind, type ProtectParameters, saveWithImport, UNLOCKED_STEPS } from './protect-kind.js';
 import { describeUnmountedData } from './unmounted-data.js';
 import { unprotectKind } from './unprotect-kind.js';
+
+export interface RemovalPreview extends ExportPlan {
+  readonly warnings: readonly string[];
+}
 
 /** A request for what is running already returns that operation. */
 export class Protections {
@@ -80,12 +84,13 @@ export class Protections {
   ): Promise<ProtectionPlan['facts']> {
     const { deps } = this.#projects;
     const { containers = [] } = (await deps.store.findDefinition(project)) ?? {};
-    await rejectExcess(
+    const ofSuccessors = await checkSuccessors(
       ctx,
       deps.engine,
       containers.filter(({ name }) => recreated.includes(name)),
     );
     const warnings = await describeUnmountedData(ctx, deps.engine, containers);
+    warnings.push(...ofSuccessors.map((text): [string, string] => ['warning', text]));
     for (const extension of deps.reports.extensions)
       warnings.push(...((await extension.warningsOnProtection?.(ctx, project, protection.options)) ?? []));
     const converted = places.filter(({ volume }) => volume !== null).map(({ place }) => place);
@@ -153,6 +158,19 @@ export class Protections {
       if (ctx.signal.aborted || (pool ?? options['pool']) !== undefined) throw reason;
       return AppError.from(reason).message;
     }
+  }
+
+  /**
+   * Adds to `planRemoval` what only the user needs.
+   * @throws as that; `conflict` if the files of a container cannot be kept
+   */
+  async previewRemoval(ctx: Ctx, project: string): Promise<RemovalPreview> {
+    const { engine, store } = this.#projects.deps;
+    const plan = await this.planRemoval(ctx, project);
+    if (await this.#findRunning(ctx, this.#unprotectKind, project)) return { ...plan, warnings: [] };
+    const { containers = [] } = (await store.findDefinition(project)) ?? {};
+    const volumes = plan.conversions.map(({ volume }) => volume);
+    return { ...plan, warnings: await checkSuccessors(ctx, engine, replacedAmong(containers, volumes)) };
   }
 
   /**

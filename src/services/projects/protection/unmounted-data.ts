@@ -68,7 +68,7 @@ export async function describeUnmountedData(
 async function findData(ctx: Ctx, engine: DockerClient, { id }: Container): Promise<string[]> {
   const inspected = await engine.inspect(ctx, 'containers', id);
   if (inspected === null) return [];
-  const changes = await engine.changedPaths(ctx, id);
+  const changes = (await engine.changedPaths(ctx, id)).filter(({ isDeleted }) => !isDeleted);
   const mountpoints = inspected.Mounts.map(({ Destination }) => posix.join(Destination, '/'));
   const files = leavesOf(changes).filter(
     ({ path }) => !mountpoints.some((one) => `${path}/`.startsWith(one)),

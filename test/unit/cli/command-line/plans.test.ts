@@ -84,10 +84,10 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
   'GET /v1/trash': { volumes: [] },
   'GET /v1/volumes': { volumes: [{ name: 'db', status: { node: 'A', attachedTo: '' } }] },
   'POST /v1/failovers/plans': { standby: 'web2', ageSeconds: null, problems: [] },
-  'POST /v1/imports/volume-plans': { originals: ['db-original'], containers: ['shop-db'] },
+  'POST /v1/imports/volume-plans': { originals: ['db-original'], containers: ['shop-db'], warnings: [] },
   'POST /v1/move-plans': { plan: { host: 'web2', pool: 'default', stopped: ['shop-db'] } },
   'POST /v1/networks/plans': { swarm: 'new', hosts: ['web1'], conversions: [] },
-  'POST /v1/projects/export-plans': { conversions: [{ volume: 'db' }] },
+  'POST /v1/projects/export-plans': { conversions: [{ volume: 'db' }], warnings: [] },
   'POST /v1/projects/originals': {
     originals: [{ name: 'db-original', kind: 'local volume', bytes: 1, since: TIME }],
   },

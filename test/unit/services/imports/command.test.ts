@@ -6,20 +6,27 @@ import { type Call, type CommandContext, Failure } from '../../../../src/cli/com
 import { importVolume } from '../../../../src/services/imports/cli/imports.js';
 import { stub } from '../../../support/stub.js';
 
-async function run(given: object, { originals = ['db-original'], state = 'succeeded' } = {}) {
+async function run(given: object, { warnings = [] as string[], state = 'succeeded' } = {}) {
+  const events: string[] = [];
   const posts: Record<string, unknown> = {};
   const admin = adminClientOf(({ input, method, path }) => {
-    if (method === 'GET')
-      return Promise.resolve({ operations: [{ id: 'op', state, error: '', remarks: [] }] });
+    if (method === 'GET') {
+      events.push('follows');
+      return Promise.resolve({ operations: [{ id: 'op', state, error: '', remarks: ['free that space'] }] });
+    }
     posts[path] = input;
-    return Promise.resolve({ operation: 'op', originals });
+    return Promise.resolve({ operation: 'op', originals: ['db-original'], warnings });
   });
   const options = { opt: [], recreate: false, from: undefined, rbdImage: undefined, ...given };
   const { notes } = await importVolume(
     stub<Call<typeof options>>({ names: ['db'], options }),
-    stub<CommandContext>({ admin, input: stub({ isTerminal: false }) }),
+    stub<CommandContext>({
+      admin,
+      input: stub({ isTerminal: false }),
+      printError: (text) => events.push(text),
+    }),
   );
-  return { notes, posts };
+  return { events, notes, posts };
 }
 
 it.each([
@@ -39,8 +46,10 @@ it.each([
   await expect(run(options)).rejects.toThrow(Failure);
 });
 
-it('advises to remove only the originals, and only after a success', async () => {
-  expect((await run({})).notes).toEqual([expect.stringMatching(/docker volume rm db-original$/)]);
-  expect((await run({}, { originals: [] })).notes).toEqual([]);
+it('shows a script the warnings at the start, and the advice only after a success', async () => {
+  expect(await run({}, { warnings: ['a reader'] })).toMatchObject({
+    events: ['a reader\n', 'follows'],
+    notes: ['free that space'],
+  });
   await expect(run({}, { state: 'failed' })).rejects.toThrow(Failure);
 });

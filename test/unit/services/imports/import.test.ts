@@ -1,5 +1,6 @@
 /** Imports on a host in memory. The project `shop` has the local volumes `shop_db` and `shop_files`. */
 import { extname } from 'node:path';
+import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
@@ -10,6 +11,7 @@ import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject } from '../../../../src/lib/json.js';
 import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
 import { DISK_BYTES } from '../../../fakes/pool.js';
+import { HIDING_PLACE } from '../../../fakes/services/imports/directories.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const GIB = 2 ** 30;
@@ -48,7 +50,7 @@ const importShop = (host: ImportHost) =>
       .map((one) => localSource(one, all));
     const plan = { sources, project: 'shop', options: {}, recreate: false, copiedPaths: {} };
     await imports.check(ctx, plan);
-    return { operation: (await imports.begin(ctx, 'shop', plan)).id, originals: [] };
+    return { operation: (await imports.begin(ctx, 'shop', plan)).id, originals: [], warnings: [] };
   });
 
 const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =>
@@ -122,14 +124,36 @@ it('imports several volumes, and touches only the containers that need them', as
   });
 });
 
-it('names the containers and the original in a preview, and changes nothing', async () => {
+it('names the containers, the original and the warnings in a preview, and changes nothing', async () => {
   const host = await start();
   const request = { volume: 'shop_db', options: {}, recreate: true };
+  await addContainer(host, 'backup', { Binds: [`${join(directoryOf('shop_db'), '../..')}:/in:ro`] });
+  host.engine.containers.get('db')!.deleted = ['/install.php'];
+  host.engine.changes.length = 0;
   expect(await host.call((imports) => imports.previewVolume(ctx, request))).toEqual({
     containers: ['db', 'sidecar'],
     originals: ['shop_db-original'],
+    warnings: [
+      expect.stringContaining('Give your job -v shop_db:'),
+      expect.stringMatching(/read Docker's directory of volumes.*: backup$/),
+      expect.stringMatching(/^container db has deleted .*: \/install.php /),
+    ],
   });
   expect([host.engine.changes, await host.operations()]).toEqual([[], []]);
+});
+
+it("takes the original of a single volume out of Docker's volumes, and its name leads there", async () => {
+  const host = await start();
+  const { id, remarks } = await end(host, importVolume(host, {}));
+  const hidden = `${HIDING_PLACE}/shop_db-original-${id}`;
+  expect(Object.fromEntries(host.engine.directories)).toEqual({
+    [hidden]: 'db',
+    [directoryOf('shop_db-original')]: '',
+    [directoryOf('shop_files')]: 'files',
+  });
+  const kept = await host.engine.inspect(ctx, 'volumes', 'shop_db-original');
+  expect(kept?.Options).toEqual({ type: 'none', o: 'bind', device: hidden });
+  expect(remarks.at(-1)).toContain(`docker volume rm shop_db-original && sudo rm -r ${hidden}`);
 });
 
 it('keeps the labels of a volume, and leaves them out of the record of its operation', async () => {

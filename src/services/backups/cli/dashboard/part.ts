@@ -154,8 +154,8 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
     cluster.etcd.usable ? getIfAnswered(admin, '/v1/repositories') : undefined,
     getIfAnswered(admin, '/v1/backup-plans'),
   ]);
-  const disabled =
-    answer?.repositories.length === 0 ? { backup: NO_REPOSITORY, 'project-backup': NO_REPOSITORY } : {};
+  const lacksRepository = answer?.repositories.length === 0;
+  const disabled = lacksRepository ? { backup: NO_REPOSITORY, 'project-backup': NO_REPOSITORY } : {};
   const self = namesOfNodes(nodes)(cluster.node);
   const isOnThisHost = (name: string) =>
     workloads?.applications.some(
@@ -173,7 +173,11 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
       const nameConflict =
         host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
       const ofVolumes = plans.volumes.filter((one) => volumes.some((volume) => volume.name === one.name));
+      // "Protect" refuses then, and the page cannot ask for a repository.
+      const offersChoice = lacksRepository && kind === 'project' && plan?.isProtected !== true;
+      const query = { command: 'protect', project: name, host, backup: 'none' };
       return {
+        runs: offersChoice ? [{ label: 'Protect without backups', subject: name, query }] : [],
         facts: factsOn(plan, volumes, plans.volumes),
         hasSafeguard: [plan, ...ofVolumes].some((one) => one?.schedule),
         safeguards: {

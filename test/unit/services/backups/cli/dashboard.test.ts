@@ -1,8 +1,10 @@
 import { expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/admin/client.js';
 import type { OperationMessage, VolumeMessage } from '../../../../../src/admin/messages.js';
 import { parseSchedule } from '../../../../../src/lib/time-schedule.js';
 import type { BackupMessage } from '../../../../../src/services/backups/admin-routes.js';
 import { historyOf, listRuns } from '../../../../../src/services/backups/cli/dashboard/history.js';
+import { dashboard } from '../../../../../src/services/backups/cli/dashboard/part.js';
 import { backupsOf } from '../../../../../src/services/backups/cli/dashboard/schedules.js';
 import { type ListedPlan, nextRunOf } from '../../../../../src/services/backups/plan-list.js';
 import { labelsOf } from '../../../../support/remedy-buttons.js';
@@ -40,6 +42,18 @@ it.each([
   ['weekly:4,monthly:2', '2026-01-26T00:01:00Z', '2026-02-01T00:00:00.000Z'],
 ])('the next run of %s after %s is %s', (schedule, lastAt, expected) => {
   expect(nextRunOf(parseSchedule(schedule)!, lastAt, new Date('2026-01-28T10:30:00Z'))).toBe(expected);
+});
+
+it.each([
+  [[], [], ['Protect without backups']],
+  [[{ name: 'nas' }], [], []],
+  [[], [{ name: 'shop', host: 'web1', isProtected: true }], []],
+])('with the repositories %j and the plans %j, a project gets %j', async (repositories, projects, labels) => {
+  const admin = adminClientOf(() => Promise.resolve({ repositories, projects, volumes: [] }));
+  const documents = { cluster: { etcd: { usable: true }, node: 'a' }, nodes: { nodes: [] } };
+  const { notesOnApplication } = await dashboard.readOverview!(admin, documents as never);
+  const { runs } = notesOnApplication!(stub({ kind: 'project', name: 'shop', host: 'web1' }), []);
+  expect(runs?.map(({ label }) => label)).toEqual(labels);
 });
 
 const backupOf = (id: string, type: BackupMessage['type'], name: string, run: string): BackupMessage => ({

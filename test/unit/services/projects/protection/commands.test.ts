@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type Call, type CommandContext, Failure } from '../../../../../src/cli/command.js';
+import { pageCommands } from '../../../../../src/services/projects/cli/page-commands.js';
 import { protectProject, unprotectProject } from '../../../../../src/services/projects/cli/protection.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -11,12 +12,14 @@ const NEW = { ...empty, ...inPool, stopped: [], recreated: [], restarted: [], mo
 const RUNNING = { running: 'op' };
 
 let printed: string[];
+let begun: unknown;
 
 /** Returns the last word of each route that the command calls after its plan, and when it prints that. */
 async function callsOf(
   command: typeof protectProject | typeof unprotectProject,
   plan: object,
   given: object,
+  { isTerminal = false, isOnScreen = false } = {},
 ): Promise<string> {
   const calls: string[] = [];
   printed = [];
@@ -39,10 +42,12 @@ async function callsOf(
       problems: [],
     },
   };
-  const admin = adminClientOf(({ path }) => {
+  const admin = adminClientOf(({ path, input: request }) => {
+    if (path.endsWith('/protections')) begun = request;
     const word = path.split('/').at(-1)!;
     if (word !== ':name') calls.push(word);
-    return Promise.resolve(answers[word]);
+    const answer = answers[word];
+    return Promise.resolve(answer instanceof Function ? answer(request) : answer);
   });
   const options = {
     pool: 'safe',
@@ -54,12 +59,12 @@ async function callsOf(
     yes: false,
     ...given,
   };
-  const input = stub<CommandContext['input']>({ isTerminal: false });
+  const input = stub<CommandContext['input']>({ isTerminal, readLine: () => Promise.resolve('y') });
   const printError = (text: string) => {
     calls.push('prints');
     printed.push(text);
   };
-  const context = stub<CommandContext>({ admin, input, printError });
+  const context = stub<CommandContext>({ admin, input, isOnScreen, printError, services: [] });
   await command(stub<Call<typeof options>>({ names: ['shop'], options }), context).catch(
     (reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
@@ -84,9 +89,28 @@ it.each([
   expect(await callsOf(protectProject, plan, options)).toBe(calls);
 });
 
+it('protect refuses an objection also if only its input is a terminal, as in a pipe or on the dashboard', async () => {
+  const calls = await callsOf(protectProject, { ...NEW, objections: ['no'] }, {}, { isTerminal: true });
+  expect(calls).toBe('prints refused');
+});
+
+it.each([
+  [['no repository'], { backup: 'none' }],
+  [[], {}],
+])('the button that declines backups, with the objections %j, sets %j', async (objections, options) => {
+  const press = (_call: unknown, context: CommandContext) =>
+    pageCommands['protect']!({ project: 'shop', host: 'one', backup: 'none' }, context) as Promise<never>;
+  const plan = (request: { options: object }) => ({
+    ...NEW,
+    objections: 'backup' in request.options ? [] : objections,
+  });
+  await callsOf(press, plan, {}, { isTerminal: true });
+  expect((begun as { options: object }).options).toEqual(options);
+});
+
 it('unprotect needs consent, and follows one operation', async () => {
-  expect(await callsOf(unprotectProject, { conversions: [] }, {})).toBe('prints refused');
-  expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe(
+  expect(await callsOf(unprotectProject, { conversions: [], warnings: [] }, {})).toBe('prints refused');
+  expect(await callsOf(unprotectProject, { conversions: [], warnings: [] }, { yes: true })).toBe(
     'prints exports operations originals',
   );
 });
@@ -100,7 +124,17 @@ it.each([
   expect(printed.join('\n')).toMatch(line);
 });
 
+it.each([
+  [2 ** 20, /^stops:? +db, briefly$/m],
+  [5 * 2 ** 30, /^stops:? +db, while it .* written during the copy: up to 5 GiB$/m],
+])('the plan says how long the stop is for %i bytes', async (bytes, line) => {
+  const place = { kind: 'local volume', key: 'db', source: 'db', mounts: [] };
+  const places = [{ place, volume: 'db', bytes, hasMore: false }];
+  await callsOf(protectProject, { ...NEW, moved: [], places, stopped: ['db'] }, {});
+  expect(printed.join('\n')).toMatch(line);
+});
+
 it('unprotect shortens the name of an anonymous volume', async () => {
-  await callsOf(unprotectProject, { conversions: [{ volume: 'a'.repeat(64) }] }, {});
+  await callsOf(unprotectProject, { conversions: [{ volume: 'a'.repeat(64) }], warnings: [] }, {});
   expect(printed.join('\n')).toMatch(/^a{12} \(anonymous\) +a local volume$/m);
 });

@@ -46,6 +46,16 @@ it("names the paths for the user's own backup, and the containers that read the 
   expect(await linesOf(['app:/index', 'wiki_cache'])).toHaveLength(1);
 });
 
+it('names the deleted files of a container that protect or unprotect would replace', async () => {
+  const host = await startWiki();
+  const warning = expect.stringMatching(/^container app has deleted .*: \/srv\/install.php /) as string;
+  host.engine.containers.get('app')!.deleted = ['/srv/install.php'];
+  expect((await planOf(host)).facts).toContainEqual(['warning', warning]);
+  await protect(host);
+  host.engine.containers.get('app')!.deleted = ['/srv/install.php'];
+  expect((await host.protections.previewRemoval(ctx, 'wiki')).warnings).toEqual([warning]);
+});
+
 it('has the objections of services only for a first protection, or a conversion', async () => {
   const host = await startWiki();
   const report = { isPromised: false, facts: [], gaps: [], problems: [], objection: 'no repository' };
