@@ -151,8 +151,9 @@ it("takes the original of a single volume out of Docker's volumes, and its name 
     [directoryOf('shop_db-original')]: '',
     [directoryOf('shop_files')]: 'files',
   });
-  const kept = await host.engine.inspect(ctx, 'volumes', 'shop_db-original');
-  expect(kept?.Options).toEqual({ type: 'none', o: 'bind', device: hidden });
+  expect(host.engine.volumes.get('shop_db-original')).toMatchObject({
+    DriverOpts: { type: 'none', o: 'bind', device: hidden },
+  });
   expect(remarks.at(-1)).toContain(`docker volume rm shop_db-original && sudo rm -r ${hidden}`);
 });
 
