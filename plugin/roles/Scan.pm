@@ -8,13 +8,13 @@ my $SQLITE_HEADER = "SQLite format 3\0";
 my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
 
 # Prints one line for each path: its type, its bytes, its files, whether it is mounted, and in hexadecimal the first file whose name
-# matches $database.
+# matches $database, unless its path matches $foreign.
 sub scan_all {
-    my ($max_files, $database, @paths) = @_;
+    my ($max_files, $database, $foreign, @paths) = @_;
     my @mounts = read_mounts();
     for my $path (@paths) {
         my $type = -d $path ? 'directory' : -f _ ? 'file' : 'special';
-        my ($bytes, $files, $found) = walk($path, $max_files, qr/$database/);
+        my ($bytes, $files, $found) = walk($path, $max_files, qr/$database/, qr/$foreign/s);
         $found = $path =~ s{.*/}{}sr if $type eq 'file' && is_sqlite($path);
         my $is_mounted = grep { is_mounted($path, $_) } @mounts;
         print join(' ', $type, $bytes, $files, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
@@ -53,7 +53,7 @@ sub is_mounted {
 
 # Visits one level after the other.
 sub walk {
-    my ($top, $max_files, $database) = @_;
+    my ($top, $max_files, $database, $foreign) = @_;
     my @pending = ($top);
     my ($bytes, $files, $found) = (0, 0, '');
     while ($files < $max_files && defined(my $path = shift @pending)) {
@@ -64,7 +64,7 @@ sub walk {
             while (@pending < $max_files && defined(my $name = readdir $handle)) {
                 push @pending, "$path/$name" if $name ne '.' && $name ne '..';
             }
-        } elsif ($found eq '' && -f _ && ($path =~ s{.*/}{}sr) =~ $database) {
+        } elsif ($found eq '' && -f _ && ($path =~ s{.*/}{}sr) =~ $database && $path !~ $foreign) {
             $found = $path eq $top ? $path =~ s{.*/}{}sr : substr $path, length($top) + 1;
         }
         $files++ if $path ne $top;

@@ -6,6 +6,7 @@ import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
 import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { guardJobs } from '../../../dataplane/user-files/guarded-jobs.js';
+import { LEFTOVERS } from '../../../dataplane/user-files/large-trees.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { hasNoData } from './places.js';
 import type { Place } from '../model/place.js';
@@ -45,7 +46,8 @@ export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, tar
   return { source, target, isReadOnly: true, ...(kind === 'local volume' && { isVolume: true }) };
 }
 
-export function createScanner(jobs: Jobs, disk: UserDisk): Scanner {
+/** @param volumePaths returns where this host has mounted volumes */
+export function createScanner(jobs: Jobs, disk: UserDisk, volumePaths: () => readonly string[]): Scanner {
   return async (ctx, places) => {
     const scans = new Map<string, Scan>();
     const readable: Place[] = [];
@@ -54,7 +56,7 @@ export function createScanner(jobs: Jobs, disk: UserDisk): Scanner {
       if (type === 'readable') readable.push(place);
       else if (type !== 'missing') scans.set(place.source, { ...NOTHING, type });
     }
-    return new Map([...scans, ...(await scanAll(ctx, guardJobs(jobs, disk), readable))]);
+    return new Map([...scans, ...(await scanAll(ctx, guardJobs(jobs, disk), readable, volumePaths()))]);
   };
 }
 
@@ -76,14 +78,15 @@ async function typeOfPath(
   }
 }
 
-async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[]): Promise<Map<string, Scan>> {
+async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[], volumePaths: readonly string[]): Promise<Map<string, Scan>> {
   if (places.length === 0) return new Map();
   // A single file keeps its name, which may show that it is a database.
   const mounts = places.map((place, index) => jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`));
+  const foreign = foreignFilesIn(mounts, volumePaths);
   const lines: string[] = [];
   const { code, errors } = await jobs.run(ctx, {
     name: `scan-${randomBytes(6).toString('hex')}`,
-    command: [...PERL, String(MAX_FILES), DATABASE_FILE, ...mounts.map(({ target }) => target)],
+    command: [...PERL, String(MAX_FILES), DATABASE_FILE, foreign, ...mounts.map(({ target }) => target)],
     mounts,
     capabilities: ['DAC_OVERRIDE'],
     // It is short, and a command waits for it.
@@ -93,6 +96,20 @@ async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[]): Promise<
   if (code !== 0)
     throw new AppError('conflict', `cannot look into the directories: ${plain(errors[0] ?? '')}`);
   return new Map(places.map(({ source }, index) => [source, parseScan(lines[index] ?? '')]));
+}
+
+/**
+ * Returns a pattern for the files in the job that belong to no place: those of a volume that is mounted in
+ * one, such as the database of another project, and what the plugin has set aside. No backup of it has them.
+ */
+function foreignFilesIn(mounts: readonly JobMount[], volumePaths: readonly string[]): string {
+  const literal = (text: string) => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
+  const leftovers = LEFTOVERS.map((glob) => glob.split('*').map(literal).join('[^/]*'));
+  const volumes = mounts.flatMap(({ source, target }) =>
+    volumePaths.filter((one) => one.startsWith(`${source}/`)).map((one) => target + one.slice(source.length)),
+  );
+  const directories = [String.raw`/places/\d+/.+/(${leftovers.join('|')})`, ...volumes.map(literal)];
+  return `^(${directories.join('|')})/`;
 }
 
 const PERL = ['perl', '-I/usr/local/lib/openebs', '-MScan', '-e', 'Scan::scan_all(@ARGV)', '--'];

@@ -1,0 +1,38 @@
+/** The real program of a scan, on a real directory. */
+import { execFileSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import type { Job } from '../../../../../src/dataplane/jobs/jobs.js';
+import type { Place } from '../../../../../src/services/projects/model/place.js';
+import { createScanner } from '../../../../../src/services/projects/places/scan.js';
+import { FakeDisk } from '../../../../fakes/user-disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
+
+const VOLUME = 'dns (1)/data';
+const FOREIGN = [`${VOLUME}/list.db`, 'dns (1)/.openebs-originals/data/list.db', 'a.before-restore-1/list.db'];
+
+it.each([[undefined], [`${VOLUME}2/own.db`], ['deeper/than/the/others/own.db']])(
+  'takes no database in a mounted volume or in a leftover for that of a directory, but finds %s',
+  async (own) => {
+    const root = fs.mkdtempSync(join(tmpdir(), 'scan-'));
+    onTestFinished(() => {
+      fs.rmSync(root, { recursive: true });
+    });
+    for (const name of [...FOREIGN, own ?? 'note']) {
+      const file = join(root, 'places/0/stacks', name);
+      fs.mkdirSync(dirname(file), { recursive: true });
+      fs.writeFileSync(file, '');
+    }
+    const run = (_ctx: unknown, { command, onLine }: Job) => {
+      const words = command.slice(1).map((word) => word.replaceAll('/places/', `${root}/places/`));
+      onLine?.(execFileSync('perl', ['-Iplugin/roles', ...words], { encoding: 'utf8' }).trimEnd());
+      return Promise.resolve({ code: 0, errors: [] });
+    };
+    const scan = createScanner({ run }, new FakeDisk(), () => [`/opt/stacks/${VOLUME}`]);
+    const scans = await scan(ctx, [stub<Place>({ kind: 'directory', source: '/opt/stacks' })]);
+    expect(scans.get('/opt/stacks')).toMatchObject({ type: 'directory', database: own });
+  },
+);
