@@ -64,7 +64,9 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const definitions = new Definitions({ ...core, store, forwarding, parser });
     core.copiedFiles.provide((container) => definitions.copiedFilesOf(container));
     const projectRecords = createProjectRecords(core);
-    const scan = createScanner(jobs, userDisk, () => core.pathMounts.all().flatMap(({ named, path }) => [named, path]));
+    const scan = createScanner(jobs, userDisk, () =>
+      core.pathMounts.all().flatMap(({ named, path }) => [named, path]),
+    );
     const tracker = new ProjectTracker(ctx, { ...core, store, definitions, projectRecords, scan });
     const deps: ProjectDeps = {
       ...core,

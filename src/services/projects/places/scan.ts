@@ -78,7 +78,12 @@ async function typeOfPath(
   }
 }
 
-async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[], volumePaths: readonly string[]): Promise<Map<string, Scan>> {
+async function scanAll(
+  ctx: Ctx,
+  jobs: Jobs,
+  places: readonly Place[],
+  volumePaths: readonly string[],
+): Promise<Map<string, Scan>> {
   if (places.length === 0) return new Map();
   // A single file keeps its name, which may show that it is a database.
   const mounts = places.map((place, index) => jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`));

@@ -12,7 +12,11 @@ import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
 const VOLUME = 'dns (1)/data';
-const FOREIGN = [`${VOLUME}/list.db`, 'dns (1)/.openebs-originals/data/list.db', 'a.before-restore-1/list.db'];
+const FOREIGN = [
+  `${VOLUME}/list.db`,
+  'dns (1)/.openebs-originals/data/list.db',
+  'a.before-restore-1/list.db',
+];
 
 it.each([[undefined], [`${VOLUME}2/own.db`], ['deeper/than/the/others/own.db']])(
   'takes no database in a mounted volume or in a leftover for that of a directory, but finds %s',
