@@ -11,7 +11,7 @@ package Initiator;
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id connect_to is_port_closed line_of now nap);
+use Role qw(boot_id connect_to is_port_closed keep_buffers line_of now nap);
 use Fcntl qw(SEEK_END);
 
 my $DEVICE_FILE = '/spec/device';    # records the loop device that was attached last
@@ -102,6 +102,7 @@ sub start_qemu {
         "target=$spec->{iqn}", 'lun=1', "initiator-name=$spec->{initiator}", "user=$spec->{user}",
         'password-secret=chap', 'timeout=0', 'discard=unmap';
     local $ENV{LD_PRELOAD} = $LIBRARIES;
+    local $ENV{GLIBC_TUNABLES} = keep_buffers();
     $self->spawn_qemu('--object', 'secret,id=chap,file=' . $self->secret_path($spec->{secret}), '--blockdev', $lun);
     return;
 }

@@ -29,7 +29,7 @@ use warnings;
 my ($AF_UNIX, $AF_INET, $AF_INET6, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 2, 10, 1, 0x800, 1, 4);
 my ($SOL_SOCKET, $SO_REUSEPORT, $SO_SNDTIMEO, $ECONNREFUSED, $IPPROTO_IPV6, $IPV6_V6ONLY) = (1, 15, 21, 111, 41, 26);
 
-our @EXPORT_OK = qw(accepts_connections boot_id coded connect_to is_port_closed line_of listen_on now nap pack_address);
+our @EXPORT_OK = qw(accepts_connections boot_id coded connect_to is_port_closed keep_buffers line_of listen_on now nap pack_address);
 use Exporter qw(import);
 
 my $SPEC_DIR = '/spec';
@@ -230,6 +230,12 @@ sub spawn {
         exec { $command[0] } @command or exit 127;
     }
     return $pid;
+}
+
+# For tgtd and QEMU, which take a new buffer for each request. By default, malloc returns each large one to the kernel, and the faults
+# for its pages then cost as much processor time as all other work.
+sub keep_buffers {
+    return 'glibc.malloc.mmap_threshold=' . 4 * 2**20 . ':glibc.malloc.trim_threshold=' . 16 * 2**20;
 }
 
 # Returns true if the child has exited, and then sets $self->{exit_text} for users, and $self->{exit_code} (-1 without one).

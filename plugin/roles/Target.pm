@@ -29,7 +29,7 @@ package Target;
 use strict;
 use warnings;
 use parent -norequire, 'Role';
-use Role qw(boot_id coded line_of now nap pack_address);
+use Role qw(boot_id coded keep_buffers line_of now nap pack_address);
 use Config;
 use Fcntl qw(:flock F_SETFD);
 use IO::Handle;
@@ -117,6 +117,7 @@ sub start {
     $ENV{TGT_IPC_SOCKET} = $SOCKET;
     {
         local $ENV{LD_PRELOAD} = $LIBRARIES;
+        local $ENV{GLIBC_TUNABLES} = keep_buffers();
         local $ENV{OPENEBS_SPEC} = $self->secret_path('spec');
         local $ENV{OPENEBS_WRITER} = $self->secret_path('writer');
         $self->{tgtd} = $self->spawn('tgtd', '-f', '--iscsi', 'portal=127.0.0.1:0');
