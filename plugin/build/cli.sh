@@ -41,7 +41,7 @@ build_script() {
     # dynamic-import=false: puts modules that are loaded later into the same file, because an executable that contains Node has
     # no import().
     PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" "$@" --bundle --platform=node --target=node18 --format=cjs \
-        --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" --loader:.md=text \
+        --supported:dynamic-import=false --minify-syntax --minify-whitespace --line-limit=200 --legal-comments=none --log-level=warning "--inject:$work/page.mjs" --loader:.md=text \
         --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--define:OPENEBS_COMMIT=\"$(source_commit)\"" \
         "--outfile=$work/docker-openebs" ||
         die 'esbuild cannot bundle the command' 'see the messages above'

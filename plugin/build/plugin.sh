@@ -50,6 +50,7 @@ add_command() {
     folder=$1/app/command
     mkdir -p "$folder/files"
     cp "$build/docker-openebs" "$folder/files/docker-openebs.cjs"
+    node "$build/docker-openebs" docker-cli-plugin-metadata >"$folder/files/metadata.json"
     cp "$top/plugin/release/uninstall.sh" "$folder/"
     ln -sr "$1/usr/bin/node" "$folder/files/node"
     ln -sr "$1"/usr/lib/*-linux-gnu/ld-linux-*.so.? "$folder/files/ld.so"

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
-import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
+import { CLUSTER_SOCKET } from '../cluster/docker-api/socket-name.js';
 import { openHttp } from '../lib/http-call.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';

@@ -5,12 +5,12 @@
 import { appendFile, lstat, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import {
-  CLUSTER_SOCKET,
   CONTEXTS,
   type DockerContext,
   FOLLOWED_FOLDERS,
   planContexts,
 } from '../cluster/docker-api/docker-contexts.js';
+import { CLUSTER_SOCKET } from '../cluster/docker-api/socket-name.js';
 import { exists, writeFileAtomic } from '../lib/files.js';
 import { socketFolder } from './cluster-engine.js';
 import { exitCodes, Failure, type Run } from './command.js';

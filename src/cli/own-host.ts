@@ -6,7 +6,7 @@
 import { realpath } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import path from 'node:path';
-import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
+import { CLUSTER_SOCKET } from '../cluster/docker-api/socket-name.js';
 import { asObject, asText } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
 import { DEFAULT_ENGINE } from './command-line/docker-globals.js';

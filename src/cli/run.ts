@@ -1,5 +1,5 @@
 /** Runs one command line and returns its exit code. */
-import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
+import { CLUSTER_SOCKET } from '../cluster/docker-api/socket-name.js';
 import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
 import { adminClientOf, type SendCall } from '../admin/client.js';
 import { isReadOnlyCall } from './command-line/declaration.js';

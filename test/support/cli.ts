@@ -1,14 +1,15 @@
 /**
- * Runs `docker openebs` on a lab host, and installs the built script where the docker command finds its
+ * Runs `docker openebs` on a lab host, and installs the built command where the docker command finds its
  * plugins.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { scriptFor } from '../../src/app/startup/command.js';
 import { failure, LONG_WAIT_MS, type Result, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { repository } from './lab-seed.js';
 
-const script = join(repository, 'build/docker-openebs');
+const files = join(repository, 'build/plugin/rootfs/app/command/files');
 
 /** Where docker looks for the command. */
 export const cliFolder = '/usr/local/lib/docker/cli-plugins';
@@ -19,10 +20,12 @@ export const cliFolder = '/usr/local/lib/docker/cli-plugins';
  * @throws Error if the CLI is not built
  */
 export function withCli(): string {
-  if (!existsSync(script)) throw new Error('the CLI is not built: run `make cli` first');
+  if (!existsSync(files)) throw new Error('the CLI is not built: run `make plugin` first');
   return `
     mkdir -p ${cliFolder}
-    cp --remove-destination ${script} ${cliFolder}/docker-openebs`;
+    rm -f ${cliFolder}/docker-openebs
+    echo ${Buffer.from(scriptFor(files)).toString('base64')} | base64 -d >${cliFolder}/docker-openebs
+    chmod 755 ${cliFolder}/docker-openebs`;
 }
 
 /**

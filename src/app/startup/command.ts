@@ -79,12 +79,19 @@ async function copyCommand(view: View, source: string): Promise<void> {
   });
 }
 
-/** The plugin's own loader runs Node, because the host's C library may be too old, or not glibc. */
-function scriptFor(directory: string): string {
+/**
+ * The plugin's own loader runs Node, because the host's C library may be too old, or not glibc. Docker asks
+ * for the metadata before each command, and a second start of Node would be a third of a list's time.
+ */
+export function scriptFor(directory: string): string {
   return [
     '#!/bin/sh',
     '# The Docker plugin openebs has written this file, and replaces it at each upgrade.',
     `files=${directory}`,
+    'if [ "$1" = docker-cli-plugin-metadata ]; then',
+    '    read -r metadata <"$files/metadata.json" && printf "%s\\n" "$metadata"',
+    '    exit',
+    'fi',
     'exec "$files/ld.so" --library-path "$files" "$files/node" "$files/docker-openebs.cjs" "$@"',
     '',
   ].join('\n');

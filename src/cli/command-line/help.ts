@@ -53,8 +53,9 @@ function helpOfProgram({ commands, groups }: CommandTable): string {
   const others = commands
     .filter((command) => !common.includes(command) && !Object.hasOwn(groups, groupOf(command)))
     .map(({ name }) => name);
+  // `localeCompare` would load tables that take as long as all the rest of the help.
   const groupRows = Object.entries(groups)
-    .toSorted(([one], [other]) => one.localeCompare(other))
+    .toSorted(([one], [other]) => (one < other ? -1 : 1))
     .map(([word, summary]) => [`  ${word}`, summary] as const);
   return [
     'Usage:  docker openebs COMMAND\n',

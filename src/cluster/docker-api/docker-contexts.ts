@@ -2,9 +2,8 @@
 import { hash } from 'node:crypto';
 import path from 'node:path';
 import { asObject, asText, parseJson } from '../../lib/json.js';
+import { CLUSTER_SOCKET } from './socket-name.js';
 
-/** Name of the socket for all hosts, in the directory of the plugin's sockets. */
-export const CLUSTER_SOCKET = 'docker.sock';
 /** Where Docker keeps contexts, in the folder of its configuration. */
 export const CONTEXTS = 'contexts/meta';
 /**

@@ -1,10 +1,11 @@
 /** How the plugin puts `docker openebs` on its host. quick/install.test.ts runs the result. */
+import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { COMMAND_DIRECTORY, COMMAND_FILE, COMMAND_LINK } from '../../../../src/lib/command-files.js';
-import { registerCommand, unregisterCommand } from '../../../../src/app/startup/command.js';
+import { registerCommand, scriptFor, unregisterCommand } from '../../../../src/app/startup/command.js';
 
 let folder: string;
 const view = (hostPath: string) => join(folder, 'host', hostPath);
@@ -47,6 +48,13 @@ it('copies nothing at a later start, and switches to another build', async () =>
   await registerCommand(view, build('two'));
   expect(listed()).toEqual(['docker-openebs', 'two', 'uninstall.sh']);
   expect(fs.readFileSync(view(COMMAND_FILE), 'utf8')).toContain(`files=${COMMAND_DIRECTORY}/two\n`);
+});
+
+it('answers the question for its metadata without Node', () => {
+  const metadata = '{"Version":"1 \\"a\\" %s"}\n';
+  fs.writeFileSync(join(folder, 'metadata.json'), metadata);
+  const args = ['-c', scriptFor(folder), 'sh', 'docker-cli-plugin-metadata'];
+  expect(execFileSync('sh', args, { encoding: 'utf8' })).toBe(metadata);
 });
 
 it('keeps the previous command if the copy fails', async () => {
