@@ -18,6 +18,15 @@ const SMALL = { size: 'small', services: 3, folders: 1, tableMib: 4, sparseGib: 
 const LARGE = { size: 'large', services: 20, folders: 100, tableMib: 1024, sparseGib: 100 };
 type Shape = typeof SMALL;
 
+const LISTS = [
+  'project inspect',
+  'project ls',
+  'volume ls',
+  'pool ls',
+  'host ls',
+  'operation ls',
+  'backup repo ls',
+] as const;
 const ROUNDS = sized(5, 1);
 const TEST = { timeout: 1_800_000 };
 let host: LabHost;
@@ -70,12 +79,13 @@ async function start(project: Application, { size, services, folders, tableMib, 
     'compose.yaml': {
       services: {
         db: idleService({ command: ['sh', '-c', writer], volumes: ['db:/data', './images:/images'] }),
-        web: idleService({ volumes: ['./files:/data', './config:/config:ro'] }),
+        web: idleService({ env_file: 'version.env', volumes: ['./files:/data', './config:/config:ro'] }),
         ...Object.fromEntries(others.map((name) => [name, otherOf(name)])),
       },
       volumes: Object.fromEntries(['db', ...others].map((name) => [name, {}])),
     },
     'config/settings': 'color=blue\n',
+    'version.env': 'VERSION=1\n',
   });
   await project.run(`mkdir images; truncate -s ${String(sparseGib)}G images/disk; echo data >>images/disk
     for folder in $(seq ${String(folders)}); do
@@ -94,6 +104,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
   let listing: Goal;
   let listingBackups: Goal;
   let deletionMs: number;
+  let updateMs: number;
   const plainMs = async (script: string, rounds = 1) => (await measure(() => project.run(script), rounds)).ms;
   const resticMs = async (script: string) => (await measure(() => repository.run(script))).ms;
   const time = async (name: keyof typeof COMMANDS, script: string, goal: Goal, rounds = 1) => {
@@ -136,18 +147,35 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
       `docker openebs snapshot create -p ${size} --yes`,
       goalOf('compose ps', psMs, 2, 1),
     );
-    const lists = ['project inspect', 'project ls', 'volume ls', 'pool ls', 'operation ls'] as const;
-    for (const words of lists) await time(words, `docker openebs ${words}`, listing, ROUNDS);
+    for (const words of LISTS) await time(words, `docker openebs ${words}`, listing, ROUNDS);
+    await time('volume inspect', `docker openebs volume inspect ${size}_db`, listing, ROUNDS);
     // They exit with 1, because the project has no backup yet.
     for (const words of ['status', 'doctor'] as const)
       await time(words, `docker openebs ${words} || [ $? = 1 ]`, listing, ROUNDS);
     await time('snapshot ls', `docker openebs snapshot ls -p ${size}`, listing, ROUNDS);
-    const updateMs = await plainMs('docker compose up -d --force-recreate');
+    updateMs = await plainMs('docker compose up -d --force-recreate');
     // The plugin finishes the snapshot of that update.
     await sleep(10_000);
     const rollback = `docker openebs snapshot rollback -p ${size}`;
     await time('plan of a rollback', `${rollback} --dry-run`, listing, ROUNDS);
-    await time('rollback', `${rollback} --yes`, goalOf('compose up', updateMs, 2, 2));
+    const recreating = goalOf('compose up', updateMs, 2, 2);
+    await time('rollback', `${rollback} --yes`, recreating);
+    await project.run(`docker openebs snapshot create -p ${size} --yes good`);
+    await time('rollback of the data', `${rollback} --at good --data-only --yes`, recreating);
+    await project.run('docker compose up -d --force-recreate');
+    await sleep(sized(10_000, 0));
+    await time('rollback of the software', `${rollback} --at good --keep-data --yes`, recreating);
+    await time('snapshot rm', `docker openebs snapshot rm -p ${size} good`, goalOf('compose ps', psMs, 2, 1));
+  });
+
+  test('copies', TEST, async () => {
+    const starting = goalOf('compose up', updateMs, 2, 2);
+    await time('clone', 'docker openebs project clone --as staging --yes', starting);
+    await time('rm of the copy', 'docker openebs project rm --yes staging', starting);
+    await project.run('echo VERSION=2 >version.env');
+    // It starts and updates the copy, removes it, and then updates the project.
+    const trying = goalOf('compose up', updateMs, 6, 6);
+    await time('update after a trial', 'docker openebs project update --no-pull --yes', trying);
   });
 
   test('backups', TEST, async () => {
@@ -166,23 +194,40 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     const restoring = goalOf('restic dump', await resticMs(`${plain} dump latest ${folder}/aaa | wc -c`), 2);
     const restore = `docker openebs backup restore -p ${size} --path files/1/aaa --to /srv/of-${size} --yes`;
     await time('restore of a file', restore, restoring);
+    const finding = goalOf('restic find', await resticMs(`${plain} find ${folder}/aaa`), 2);
+    await time('backup find', `docker openebs backup find -p ${size} --path files/1/aaa`, finding);
+    const whole = `${plain} restore latest --sparse --target /var/lib/restored; sync -f /var/lib/restored`;
+    const restoringAll = goalOf('restic restore and compose up', (await resticMs(whole)) + updateMs, 2, 2);
+    await project.run('rm -r /var/lib/restored');
+    await time('backup verify', `docker openebs backup verify -p ${size} --yes`, restoringAll);
+    await time('restore', `docker openebs backup restore -p ${size} --restart --yes`, restoringAll);
   });
 
   test('the dashboard', TEST, async () => {
     const dashboard = await startDashboard(host);
-    const get = (call: string) =>
-      `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?project=${size}'`;
+    const get = (call: string, query = `project=${size}`) =>
+      `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?${query}'`;
     // It answers a repeated call from memory.
     for (const call of ['overview', 'snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
       await time(`dashboard, ${call}`, get(call), listing);
-    for (const call of ['backups', 'backup-runs'] as const)
+    for (const call of ['services', 'io', 'cost', 'backup-schedules'] as const)
+      await time(`dashboard, ${call}`, get(call, `volume=${size}_db`), listing);
+    for (const call of ['backups', 'backup-runs', 'repositories'] as const)
       await time(`dashboard, ${call}`, get(call), listingBackups);
+    const [oldest = ''] = (await project.run(`docker openebs backup ls -q -p ${size}`)).split('\n');
+    const folder = `project=${size}&id=${oldest}&path=${project.directory}/files/1`;
+    await time('dashboard, backup-files', get('backup-files', folder), listingBackups);
+    await time('dashboard, backup-file', `${get('backup-file', `${folder}/aaa`)} | wc -c`, listingBackups);
     await dashboard.stop();
   });
 
   test('the way back', TEST, async () => {
+    const forget = `restic -r /var/lib/plain-${size} forget --keep-last 1 --prune`;
+    const removal = `docker openebs backup rm --yes $(docker openebs backup ls -q -p ${size} | head -n 1)`;
+    await time('backup rm', removal, goalOf('restic forget', await resticMs(forget), 2, 2));
     await time('prune', 'docker openebs project prune --yes', goalOf('rm -r and sync', deletionMs, 2, 2));
     await time('unprotect', 'docker openebs project unprotect --yes', copying);
+    await time('volume import', `docker openebs volume import ${size}_db --recreate --yes`, copying);
     await project.run('docker compose down -v');
   });
 });

@@ -1,6 +1,7 @@
 /**
  * Compares PostgreSQL on a volume, directly and over iSCSI, and in a directory that `project protect` has
- * converted, with Docker's local driver: a plain directory on the same disk.
+ * converted, with Docker's local driver: a plain directory on the same disk. A volume in a pool on XFS is
+ * compared with a plain directory on XFS.
  */
 import { afterAll, beforeAll, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
@@ -12,7 +13,7 @@ import { createVolume, inside, NO_TRASH } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { atLeast, atMost, hasLongFigures, median, report, sized } from './table.js';
 
-const DRIVERS = ['local', 'openebs', 'iscsi', 'protected'] as const;
+const DRIVERS = ['local', 'openebs', 'iscsi', 'protected', 'xfs', 'local-xfs'] as const;
 /** Many short rounds in turn, and their median: the speed of a shared machine changes within seconds. */
 const SECONDS = 1;
 const ROUNDS = sized(9, 1);
@@ -69,6 +70,11 @@ test('measures transactions per second', async () => {
   await host.ok('volume', 'create', 'on-local');
   await createVolume(host, 'on-openebs', { size: '5G' });
   await createVolume(host, 'on-iscsi', { size: '5G', access: 'iscsi' });
+  await makeSharingPool(host, 'xfs', '20G');
+  await createVolume(host, 'on-xfs', { size: '5G', pool: 'xfs' });
+  await host.shellOk(`truncate -s 20G /var/lib/plain.img; mkfs.xfs -q /var/lib/plain.img
+    mkdir /var/lib/plain; mount -o loop /var/lib/plain.img /var/lib/plain
+    docker volume create -o type=none -o o=bind -o device=/var/lib/plain on-local-xfs`);
   await Promise.all(DRIVERS.map(startDatabase));
   for (const clients of [1, 8]) {
     const rates: Record<(typeof DRIVERS)[number], number[]> = {
@@ -76,6 +82,8 @@ test('measures transactions per second', async () => {
       openebs: [],
       iscsi: [],
       protected: [],
+      xfs: [],
+      'local-xfs': [],
     };
     for (let round = 0; round < ROUNDS; round += 1) {
       for (const driver of DRIVERS) {
@@ -83,11 +91,12 @@ test('measures transactions per second', async () => {
         rates[driver].push(Number(/tps = ([\d.]+)/.exec(await inside(host, driver, run))?.[1]));
       }
     }
-    const local = median(rates.local);
-    for (const [name, own, percent] of [
-      ['PostgreSQL', rates.openebs, 90],
-      ['PostgreSQL over iSCSI', rates.iscsi, 60],
-      ['PostgreSQL in a protected directory', rates.protected, 85],
+    const [onExt4, onXfs] = [median(rates.local), median(rates['local-xfs'])];
+    for (const [name, own, percent, local] of [
+      ['PostgreSQL', rates.openebs, 90, onExt4],
+      ['PostgreSQL in a pool on XFS', rates.xfs, 90, onXfs],
+      ['PostgreSQL over iSCSI', rates.iscsi, 60, onExt4],
+      ['PostgreSQL in a protected directory', rates.protected, 85, onExt4],
     ] as const)
       atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, median(own), {
         goal: (percent / 100) * local,
