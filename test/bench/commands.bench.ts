@@ -124,7 +124,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     const protect = 'docker openebs project protect --convert ./files --convert ./images -o backup=none';
     const looking = goalOf(
       'compose ps and find',
-      await plainMs('docker compose ps; find . -size +1T', ROUNDS),
+      await plainMs('docker compose ps; find . -size +1000G', ROUNDS),
       5,
     );
     await time('plan of protect', `${protect} --dry-run`, looking);
@@ -200,7 +200,9 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     const restoringAll = goalOf('restic restore and compose up', (await resticMs(whole)) + updateMs, 2, 2);
     await project.run('rm -r /var/lib/restored');
     await time('backup verify', `docker openebs backup verify -p ${size} --yes`, restoringAll);
-    await time('restore', `docker openebs backup restore -p ${size} --restart --yes`, restoringAll);
+    await project.run('docker compose down -v');
+    const restoreAll = `docker openebs backup restore -p ${size} --yes; docker compose up -d`;
+    await time('restore', restoreAll, restoringAll);
   });
 
   test('the dashboard', TEST, async () => {
