@@ -232,7 +232,8 @@ class Steps {
         for (const { target } of files) await rejectIfUnmounted(ctx, userDisk, mountpoints, target);
         const notes = await writeProjectFiles(ctx, userDisk, project, files);
         try {
-          const destination = { directory, replacesContainers: command.project !== undefined };
+          const isWhole = operation.checkpoint().problems.length === 0;
+          const destination = { directory, replacesContainers: command.project !== undefined && isWhole };
           notes.push(...(await createPlaceholders(ctx, this.#deps, project, destination)));
           return { projects: [name], notes };
         } catch (reason) {

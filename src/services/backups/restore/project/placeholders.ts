@@ -51,7 +51,7 @@ export async function rejectIfRunning(
 interface Destination {
   /** Where the files of the project are now. */
   readonly directory: string;
-  /** False for `--all`, which changes nothing that exists. */
+  /** False for `--all`, which changes nothing that exists, and after a failure: a volume may be empty. */
   readonly replacesContainers: boolean;
 }
 
@@ -84,7 +84,8 @@ export async function createPlaceholders(
       );
       continue;
     }
-    const kept = volumeMountsOf(present).filter((one) => !mounts.some(({ target }) => target === one.target));
+    const former = volumeMountsOf(present);
+    const kept = former.filter((one) => !mounts.some(({ target }) => target === one.target));
     const spec = {
       ...specOf([...kept, ...mounts]),
       Image: await engine.ownImageId(ctx),
@@ -95,6 +96,14 @@ export async function createPlaceholders(
     notes.push(
       `service ${service} gets ${describe(mounts)} from a placeholder container: run no "down" or prune before its first "up"`,
     );
+    const displaced = former.filter(
+      (one) => ![...kept, ...mounts].some(({ volume }) => volume === one.volume),
+    );
+    // With the whole name, because no container leads to it any more.
+    for (const { target, volume } of displaced)
+      notes.push(
+        `what service ${service} had at ${target} stays in volume ${volume}, which a prune can delete`,
+      );
   }
   return notes.map((note) => plain(note));
 }

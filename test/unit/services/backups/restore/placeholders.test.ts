@@ -1,6 +1,7 @@
 /** The restore of a project with an anonymous volume, with whole plugins in memory. */
 import { expect, it } from 'vitest';
 import { isPlaceholder, mountsOf } from '../../../../../src/docker/container-spec.js';
+import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { readProjectBackup } from '../../../../../src/services/backups/restore/descriptions.js';
 import { composeUp } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
@@ -93,9 +94,28 @@ it('replaces a container with another volume only when that is stopped, and keep
   await expect(hosts.openebs(RESTORE)).rejects.toThrow('stop shop-app first');
   expect(await hosts.openebs('volume ls -q')).not.toContain(SAVED);
   await hosts.follow(['docker', 'stop', 'shop-app']);
-  await hosts.openebs(RESTORE);
+  const printed = await hosts.openebs(RESTORE);
+  expect(printed.match(/had at .* stays in volume \w+/g)).toEqual([`had at /data stays in volume ${NEWER}`]);
   expect(mountsIn(hosts)).toEqual(['cache:/cache', `${SAVED}:/data`]);
   expect(await hosts.openebs('volume ls -q')).toContain(NEWER);
+});
+
+it('replaces no container if the download has failed', async () => {
+  const hosts = await BackupPlugins.start();
+  const docker = hosts.dockers.one;
+  docker.images.set('sha256:own', {});
+  await docker.create(ctx, 'volumes', SAVED, {});
+  hosts.restic.directories.set(SAVED, { '/file': 'rows' });
+  await composeUp(hosts, { mounts: [`${SAVED}:/data`], service: { volumes: ['/data'] } });
+  await hosts.openebs('project protect shop -o backup=daily:2 -o backup-verify=none');
+  await hosts.follow(['docker', 'stop', 'shop-app']);
+  const { id } = appOf(hosts);
+  hosts.restic.before = (method) => {
+    if (method === 'restore') throw new RepositoryError('damaged', 'a pack is missing');
+  };
+  await expect(hosts.openebs(RESTORE)).rejects.toThrow('a pack is missing');
+  expect(appOf(hosts).id).toBe(id);
+  expect(mountsIn(hosts)).toEqual([`${SAVED}:/data`]);
 });
 
 it('changes no container with --all', async () => {
