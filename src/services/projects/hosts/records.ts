@@ -126,12 +126,19 @@ function lastAdopterOf(
 function restoredCopyOf(record: ProjectRecord, all: readonly ProjectRecord[]): ProjectRecord | undefined {
   const { hasContainers, protection } = record;
   const successor = successorOf(record, all);
-  if (successor && (successor.hasContainers || !hasContainers)) return successor;
+  if (successor?.hasContainers) return successor;
   if (hasContainers || protection === undefined) return undefined;
+  if (successor && !isRestoredAfter(record, successor)) return successor;
   return relativesOf(record, all).find(
     (other) =>
-      (other.protection?.since ?? '') > protection.since && successorOf(other, [record]) === undefined,
+      (other.protection?.since ?? '') > protection.since &&
+      (successorOf(other, [record]) === undefined || isRestoredAfter(other, record)),
   );
+}
+
+/** True if `one` was restored after `other` had taken the project over, so that it is no outdated copy. */
+function isRestoredAfter(one: ProjectRecord, other: ProjectRecord): boolean {
+  return (one.protection?.since ?? '') > (other.restoredAloneAt ?? '');
 }
 
 /** Returns the copy that another host has restored while the host of this protected project was away. */

@@ -72,3 +72,14 @@ it('is the one that has restored the project, once the returned host has removed
   expect(hostOf(down(restored), returned)).toBe('two');
   expect(hostOf(down(returned), { ...restored, lineage: 'new' })).toBe('one');
 });
+
+it('is the one that runs a later restore, also if the former host had once restored it alone', () => {
+  const [earlier, later] = ['2026-12-01T00:00:00.000Z', '2026-12-24T00:00:00.000Z'];
+  const protection = stub<Protection>({ since: earlier });
+  const former = recordOn('one', { protection, hasContainers: false, restoredAloneAt: earlier });
+  const restored = recordOn('two', { id: 'new', protection: stub<Protection>({ since: later }) });
+  expect([hostOf(former, restored), hostOf(restored, former)]).toEqual(['two', 'two']);
+  const down = { ...restored, hasContainers: false };
+  expect([hostOf(former, down), hostOf(down, former)]).toEqual(['two', 'two']);
+  expect(hostOf({ ...former, restoredAloneAt: '2026-12-31T00:00:00.000Z' }, restored)).toBe('one');
+});
