@@ -179,13 +179,15 @@ export class ProjectReports {
   #problemsOfCopy(record: ProjectRecord, owner: ProjectRecord): Finding[] {
     const { hasContainers, name, node, protection } = record;
     const [here, there] = [this.#records.nodeName(node), this.#records.nodeName(owner.node)];
+    const isSucceeded = successorOf(record, [owner]) !== undefined;
+    const ifTest = isSucceeded ? `. If that restore was only a test, run this on host ${there} instead` : '';
     const stray = wrong(
       'project-stray-copy',
       `project ${name}`,
-      successorOf(record, [owner])
+      isSucceeded
         ? `host ${there} has restored it while host ${here} was away, so the copy on host ${here} gets no backups`
         : `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
-      advice`on host ${here}: ${command`docker compose -p ${name} down`}`,
+      advice`on host ${here}: ${command`docker compose -p ${name} down`}${ifTest}`,
     );
     const protect = onHost(there, command`docker openebs project protect ${name}`);
     const unprotected = wrong(

@@ -5,16 +5,26 @@
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectState } from '../model/state.js';
+import { type ProjectRecord, successorOf } from './records.js';
 
-/** Adds `restoredAloneAt` to the state after a restore, unless a host that answers has the project too. */
+/** A shorter absence may be a reboot. After `host rm`, a host has no records, so nobody needs to wait. */
+const MIN_ABSENCE_MS = 5 * 60_000;
+
+/** Adds `restoredAloneAt` after a restore, unless a host that is not lost has the project too. */
 export function withRestoreTime(
   { liveness, node, reports }: Pick<ProjectDeps, 'liveness' | 'node' | 'reports'>,
   before: ProjectState,
   after: ProjectState,
 ): ProjectState {
   const isRestored = after.lineage !== before.lineage || after.rolledBack !== before.rolledBack;
-  const isTest = reports
-    .owners()
-    .some((one) => one.node !== node && one.lineage === after.lineage && !isUnavailable(liveness, one.node));
+  const known = reports.known();
+  // While an original is down, a test copy counts as its owner. What a move has left has the ID of its owner.
+  const mayBeOriginal = (one: ProjectRecord) => {
+    const owner = reports.ownerOf(one);
+    return owner === undefined || (owner.id !== one.id && successorOf(one, known) === undefined);
+  };
+  const isTest = known
+    .filter((one) => one.node !== node && one.lineage === after.lineage)
+    .some((one) => !isUnavailable(liveness, one.node, MIN_ABSENCE_MS) && mayBeOriginal(one));
   return isRestored && !isTest ? { ...after, restoredAloneAt: new Date().toISOString() } : after;
 }

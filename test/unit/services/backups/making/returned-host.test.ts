@@ -81,8 +81,9 @@ it('makes and removes no backup of what the survivor has restored, and says why'
   await expect(hosts.openebs('backup create -p shop')).rejects.toThrow('host two has restored project shop');
   await hosts.openebs('backup create -p shop', 'two');
   const stray = async () => (await hosts.findings()).find(({ code }) => code === 'project-stray-copy');
-  const { remedies, what } = (await stray())!;
+  const { remedies, todo, what } = (await stray())!;
   expect(what).toContain('the copy on host one gets no backups');
+  expect(todo).toContain('only a test, run this on host two instead');
   expect(remedies).toMatchObject([{ host: 'one', command: 'docker compose -p shop down'.split(' ') }]);
   await down('one', hosts);
   expect(await stray()).toBeUndefined();
