@@ -7,7 +7,7 @@ import { few } from '../../../lib/text.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
-import type { BackupIdentity } from '../format.js';
+import { type BackupIdentity, byTime } from '../format.js';
 import type { Listing } from './run-state.js';
 
 /** Returns the tag for the backups of a cluster that was recovered. */
@@ -20,7 +20,7 @@ export function recoveryMarkOf({ clusterId, records }: BackupDeps): Pick<BackupI
  * Anybody with the password can add a tag. So it counts only while a host is missing that may have recovered
  * the cluster, and the user can end that.
  * @param listing only then, the run waits for it. The run also handles its failure
- * @throws `conflict` if a later incarnation has made a backup of the project or of one of the volumes
+ * @throws `conflict` if a later incarnation has made the newest backup of the project or of a volume
  */
 export async function rejectIfSuperseded(
   { clusterId, liveness, node, projects, records }: BackupDeps,
@@ -32,11 +32,11 @@ export async function rejectIfSuperseded(
   const state = project === undefined ? null : await projects.findState(project).catch(() => null);
   const recorded = volumes.flatMap(({ name }) => records.readableVolume(name) ?? []);
   const lineages = [state?.lineage, ...recorded.map(lineageOf)];
-  const later = (await listing.catch(() => [])).find(
-    ({ lineage, recovered }) =>
-      recovered?.cluster === clusterId &&
-      recovered.incarnation > records.incarnation() &&
-      lineages.includes(lineage),
+  const backups = (await listing.catch(() => [])).toSorted(byTime);
+  // An older tag is that of a host which the user has given up since.
+  const newest = lineages.flatMap((lineage) => backups.findLast((one) => one.lineage === lineage) ?? []);
+  const later = newest.find(
+    ({ recovered }) => recovered?.cluster === clusterId && recovered.incarnation > records.incarnation(),
   );
   if (later === undefined) return;
   throw new AppError(

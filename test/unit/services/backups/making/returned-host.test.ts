@@ -144,3 +144,15 @@ it.each([
   await hosts.openebs('host rm --force two');
   expect(await backsUp(hosts)).toBe(true);
 });
+
+it('forgets a recovery once it has made newer backups, also while a host is missing', async () => {
+  const hosts = await start();
+  setIncarnation(hosts, 'one', 1);
+  hosts.passHours(1);
+  // Retention keeps this one.
+  await hosts.openebs('backup create -p shop');
+  setIncarnation(hosts, 'one', 0);
+  expect(await backsUp(hosts)).toBe(true);
+  hosts.away.add('two');
+  expect(await backsUp(hosts)).toBe(true);
+});
