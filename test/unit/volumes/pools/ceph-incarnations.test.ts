@@ -145,3 +145,11 @@ it('--force takes the pool from the other recovery', async () => {
   await startHost(1, 'second').fence();
   await expect(startHost(1).fence()).rejects.toThrow(REFUSAL);
 });
+
+it('after --force, the recoveries of the lost side keep no later one out', async () => {
+  for (const incarnation of [1, 2]) await mark.claim(ctx, sideOf(incarnation, 'lost'));
+  rados.objects.set('openebs.incarnation.ours.3', 'interrupted\n');
+  await mark.seize(ctx, sideOf(0));
+  for (const incarnation of [1, 2, 3]) await mark.claim(ctx, sideOf(incarnation, 'own'));
+  expect(marked()).toBe(3);
+});

@@ -98,6 +98,11 @@ export class Ownership {
   /** Takes the pool from any other side of the cluster. */
   async seize(ctx: Ctx, { cluster, incarnation, recovery }: ClusterSide): Promise<void> {
     if (cluster === null) return;
+    // Later claims would lock out the next recovery of this side. A claim is written before its number, so
+    // one can be above the mark. The mark changes last, so that a repetition finds them all.
+    const marks = await this.#readMarks(ctx, { cluster, incarnation });
+    for (let later = Math.max(marks.incarnation, incarnation) + 1; later > incarnation; later--)
+      await this.#rados(ctx, ['rm', recoveryObject(cluster, later)]);
     if (recovery !== undefined) await this.#put(ctx, recoveryObject(cluster, incarnation), `${recovery}\n`);
     await this.#put(ctx, incarnationObject(cluster), String(incarnation));
   }
