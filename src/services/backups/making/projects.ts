@@ -242,5 +242,10 @@ export function backupNameOf(
     .slice(0, 60);
   const name = `${project}_${readable}-${createHash('sha256').update(key).digest('hex').slice(0, 6)}`;
   const before = all.filter((one) => one.kind === kind && one.key === key && one.source < source).length;
-  return before === 0 ? name : `${name}-${String(before + 1)}`;
+  // A restore gives a volume the name of its backup, and a replica that is added later must not get that too.
+  const taken = all.filter((one) => kind === 'local volume' && one.key !== key).map((one) => one.source);
+  const names = Array.from({ length: before + taken.length + 1 }, (_, index) =>
+    index === 0 ? name : `${name}-${String(index + 1)}`,
+  );
+  return names.filter((one) => !taken.includes(one))[before] ?? name;
 }
