@@ -80,7 +80,7 @@ it('keeps every kind of file of a local volume and of a directory, and the origi
     expect(before[0]).toContain(name);
 
   const printed = await openebsOk(host, typed('import pgdata'));
-  const [, removal = printed] = /docker volume rm pgdata-original && sudo (rm -r \S+)/.exec(printed) ?? [];
+  const [, original = printed] = /docker volume rm pgdata-original && sudo rm -r (\S+)/.exec(printed) ?? [];
   const keptAt = await host.ok('volume', 'inspect', '-f', '{{.Mountpoint}}', 'pgdata-original');
   expect(await host.shellOk(`find ${keptAt} -mindepth 1`)).toBe('');
   await openebsOk(host, `${typed('--from').replace('/srv/', '/var/lib/')} -o fs=xfs -o size=300M`);
@@ -88,8 +88,9 @@ it('keeps every kind of file of a local volume and of a directory, and the origi
   expect([await describeFiles('pgdata'), await describeFiles('uploads')]).toEqual(before);
   expect([await describeFiles('pgdata-original'), await describeFiles('/var/lib/uploads')]).toEqual(before);
   expect(await host.ok('volume', 'inspect', '-f', '{{.Labels.team}}', 'pgdata')).toBe('red');
-  await host.shellOk(blockOf('volumes#bring-your-data', 'volume rm'));
-  await host.shellOk(removal);
+  await host.shellOk(`test -d ${original}`);
+  await host.shellOk(blockOf('volumes#bring-your-data', 'volume rm').replace('sudo ', ''));
+  await host.shellOk(`test ! -e ${original}`);
   expect(await describeFiles('pgdata')).toBe(before[0]);
 });
 
