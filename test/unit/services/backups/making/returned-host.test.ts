@@ -2,6 +2,7 @@
 import { expect, it, vi } from 'vitest';
 import type { BackupDeps } from '../../../../../src/services/backups/deps.js';
 import { identityOf, resticHostOf, tagsOf } from '../../../../../src/services/backups/format.js';
+import { ProjectSummaries } from '../../../../../src/services/backups/projects/summaries.js';
 import { adoptProject } from '../../../../../src/services/backups/restore/project/protection.js';
 import { plugin as projects } from '../../../../../src/services/projects/plugin.js';
 import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
@@ -33,6 +34,12 @@ async function restoreOn(node: Node, hosts: BackupPlugins): Promise<void> {
   const deps = stub<BackupDeps>({
     projects: hosts.apiOf(node, projects),
     restic: hosts.restic,
+    node,
+    summaries: new ProjectSummaries({
+      node,
+      ownState: hosts.memory,
+      cache: hosts.plugin(node).deps.records.cache,
+    }),
     repositories: stub({ get: () => Promise.resolve(repository), known: () => [repository] }),
   });
   const request = { repository: 'main', backup, directory: '/srv/shop', isReturn: true };
