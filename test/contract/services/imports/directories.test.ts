@@ -234,6 +234,8 @@ describe('with real programs', () => {
       run('sh', '-ec', `cd ${pair.from.directory}; ${change}`);
       expect(await host.directories.compare(ctx, pair, 'times'), change).not.toBeNull();
       await host.directories.copy(ctx, pair, 'times', () => undefined);
+      // Other bytes with the same size and time are for the last pass of an import, as with rsync itself.
+      if (change === split) await host.directories.copy(ctx, pair, { changedSince: 0 }, () => undefined);
       expect(stateOf(pair.to), change).toBe(stateOf(pair.from.directory));
       expect(await host.directories.compare(ctx, pair, 'contents'), change).toBeNull();
     }
