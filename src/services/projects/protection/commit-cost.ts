@@ -3,7 +3,8 @@ import { listSources } from '../../../dataplane/pools/file/disks/sources.js';
 import type { Core } from '../../core.js';
 
 const COSTS = {
-  local: 'a database does 70 to 90 % of its present transactions, and about half on a disk with slow flushes',
+  local:
+    'a database does 70 to 90 % of its present transactions, and about half in a pool on ext4 with slow flushes',
   replicated: 'each commit waits for three hosts. A database does about a sixth of its present transactions',
   ceph: 'each commit waits for Ceph and the network. A database is usually much slower than on a local disk',
 };
