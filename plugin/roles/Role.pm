@@ -235,7 +235,7 @@ sub spawn {
 # For tgtd and QEMU, which take a new buffer for each request. By default, malloc returns each large one to the kernel, and the faults
 # for its pages then cost as much processor time as all other work.
 sub keep_buffers {
-    return 'glibc.malloc.mmap_threshold=' . 4 * 2**20 . ':glibc.malloc.trim_threshold=' . 16 * 2**20;
+    return sprintf 'glibc.malloc.mmap_threshold=%d:glibc.malloc.trim_threshold=%d', 4 * 2**20, 16 * 2**20;
 }
 
 # Returns true if the child has exited, and then sets $self->{exit_text} for users, and $self->{exit_code} (-1 without one).
