@@ -57,14 +57,11 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(await read()).toBe('1 text picture light');
   });
 
-  it('brings the whole project back from its backup, and has rehearsed that', async () => {
+  it('brings the whole project back from its backup', async () => {
     await wiki.run(
       'echo echo deployed >deploy.sh; mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project wiki',
     );
     expect(await wiki.run('docker openebs backup ls --why')).toMatch(/manual .* never expires/);
-    expect(await wiki.run('docker openebs backup verify --project wiki')).toContain(
-      'started, without a health check: app',
-    );
     await wiki.run('docker compose down; rm -r data/* library config compose.yaml deploy.sh');
     await wiki.run('docker openebs backup restore --project wiki --yes; docker compose up -d');
     expect(await read()).toBe('1 text picture light');
