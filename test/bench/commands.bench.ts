@@ -207,7 +207,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
 
   test('the dashboard', TEST, async () => {
     const dashboard = await startDashboard(host);
-    const get = (call: string, query = `project=${size}`) =>
+    const get = (call: string, query = `project=${size}&host=${host.name}`) =>
       `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?${query}'`;
     // It answers a repeated call from memory.
     for (const call of ['overview', 'snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
