@@ -102,13 +102,14 @@ export class KeptOriginals {
    * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
    */
   async delete(ctx: Ctx, original: KeptOriginal): Promise<void> {
-    const { identity, kind, name, operation } = original;
+    const { identity, kind, name, volume } = original;
     const directory = await this.find(ctx, original);
     if (directory === null) return;
     const users = await this.#usersOf(ctx, name, directory);
     if (users.length > 0)
       throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
-    const directories = this.#directoriesOf(operation);
+    // The originals of one import are deleted side by side, so their jobs need names of their own.
+    const directories = this.#directoriesOf(`original-${volume.id}`);
     const found = await directories.inspect(ctx, directory);
     if (found !== null && found.mounts.length > 0) {
       const mounts = few(found.mounts.map((one) => plain(`${directory}/${one}`)));

@@ -5,6 +5,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { describeUnhidden, type Imports, type KeptOriginal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { parseProjectName } from '../model/name.js';
@@ -24,6 +25,8 @@ export interface PrunedOriginals {
   /** For each original that stays, the cause and the remedy. */
   readonly failures: readonly string[];
 }
+
+const DELETED_AT_ONCE = 4;
 
 export class ProjectOriginals {
   readonly #deps: ProjectDeps;
@@ -76,20 +79,21 @@ export class ProjectOriginals {
    * @param agreed the names that the user has seen
    */
   async prune(ctx: Ctx, project: string, agreed: readonly string[]): Promise<PrunedOriginals> {
-    const deleted: OriginalView[] = [];
+    const originals = (await this.#find(ctx, project)).filter(({ name }) => agreed.includes(name));
+    const deleted = new Map<ProjectOriginal, OriginalView>();
     const failures: string[] = [];
-    for (const original of (await this.#find(ctx, project)).filter(({ name }) => agreed.includes(name))) {
+    await forEachConcurrently(originals, DELETED_AT_ONCE, async (original) => {
       try {
         const view = await this.#viewOf(ctx, original);
         await this.#imports.originals.delete(ctx, original);
-        deleted.push(view);
+        deleted.set(original, view);
         await this.#forget(project, original);
       } catch (reason) {
         ctx.signal.throwIfAborted();
         failures.push(AppError.from(reason).message);
       }
-    }
-    return { deleted, failures };
+    });
+    return { deleted: originals.flatMap((one) => deleted.get(one) ?? []), failures };
   }
 
   async #findVolumes(ctx: Ctx, project: string): Promise<ProjectOriginal[]> {
