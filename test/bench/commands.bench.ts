@@ -47,9 +47,14 @@ function pluginMs(): number {
 }
 
 /** Returns the medians of the time of some work, and of the plugin's processor time meanwhile. */
-async function measure(work: () => Promise<unknown>, rounds = 1): Promise<{ ms: number; pluginMs: number }> {
+async function measure(
+  work: () => Promise<unknown>,
+  rounds = 1,
+  prepare?: () => Promise<unknown>,
+): Promise<{ ms: number; pluginMs: number }> {
   const [times, used]: [number[], number[]] = [[], []];
   for (let round = 0; round < rounds; round += 1) {
+    await prepare?.();
     const before = pluginMs();
     times.push(await timedMs(work));
     used.push(pluginMs() - before);
@@ -107,8 +112,14 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
   let updateMs: number;
   const plainMs = async (script: string, rounds = 1) => (await measure(() => project.run(script), rounds)).ms;
   const resticMs = async (script: string) => (await measure(() => repository.run(script))).ms;
-  const time = async (name: keyof typeof COMMANDS, script: string, goal: Goal, rounds = 1) => {
-    const measured = await measure(() => project.run(script, TEST.timeout), rounds);
+  const time = async (
+    name: keyof typeof COMMANDS,
+    script: string,
+    goal: Goal,
+    rounds = 1,
+    prepare?: () => Promise<unknown>,
+  ) => {
+    const measured = await measure(() => project.run(script, TEST.timeout), rounds, prepare);
     const yardstick = `${goal.text}; the plugin has computed for ${measured.pluginMs.toFixed(0)} ms`;
     atMost(`${size} project: ${name}`, measured.ms, { goal: goal.ms, unit: 'ms', yardstick });
     return measured;
@@ -146,6 +157,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
       'snapshot create',
       `docker openebs snapshot create -p ${size} --yes`,
       goalOf('compose ps', psMs, 2, 1),
+      ROUNDS,
     );
     for (const words of LISTS) await time(words, `docker openebs ${words}`, listing, ROUNDS);
     await time('volume inspect', `docker openebs volume inspect ${size}_db`, listing, ROUNDS);
@@ -209,9 +221,11 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     const dashboard = await startDashboard(host);
     const get = (call: string, query = `project=${size}&host=${host.name}`) =>
       `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?${query}'`;
-    // It answers a repeated call from memory.
-    for (const call of ['overview', 'snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
-      await time(`dashboard, ${call}`, get(call), listing);
+    // Without a change of the records, it answers a repeated call from memory.
+    const change = () => project.run(`docker openebs host label ${host.name} round=$(date +%s%N)`);
+    await time('dashboard, overview', get('overview'), listing, ROUNDS, change);
+    for (const call of ['snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
+      await time(`dashboard, ${call}`, get(call), listing, ROUNDS);
     for (const call of ['services', 'io', 'cost', 'backup-schedules'] as const)
       await time(`dashboard, ${call}`, get(call, `volume=${size}_db`), listing);
     for (const call of ['backups', 'backup-runs', 'repositories'] as const)

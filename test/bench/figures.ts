@@ -3,9 +3,8 @@
  * yardstick of the same run. This table says how far the **limit** is from that: what today's code keeps, and
  * what a regression breaks.
  *
- * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some
- * figures of I/O changed by half although their code did not, so their limits catch only large regressions.
- * The slacks of commands, idle volumes, protected directories and the replicated pool are from one run.
+ * A slack leaves about a fifth beyond what two processors reach. On a shared machine, figures of I/O vary by
+ * half with the same code, so their limits catch only large regressions.
  */
 export interface Figure {
   /**
@@ -78,6 +77,7 @@ const THREE_COPIES = 'three OSDs share the two processors of one machine';
 const START = 'the command starts Node, and then asks the plugin several times';
 const SCAN = 'it reads the containers and the files of the project again';
 const CHECKS = 'each step checks the pool and the backing file of each volume again';
+const WATCHES = 'after each start it watches the containers that have no health check';
 const RESTICS = 'restic starts several times, each in a container, and derives its key each time';
 
 /** A large project has the limits of a small one: no command may fall further behind its plain tool. */
@@ -97,22 +97,22 @@ export const COMMANDS = {
   doctor: { slack: 2.2, cause: START },
   'snapshot ls': { slack: 1.2, cause: START },
   'plan of a rollback': { slack: 4.7, cause: SCAN },
-  rollback: { slack: 3.4, cause: CHECKS },
-  'rollback of the data': {},
-  'rollback of the software': {},
+  rollback: { slack: 1.8, cause: CHECKS },
+  'rollback of the data': { slack: 1.8, cause: CHECKS },
+  'rollback of the software': { slack: 1.8, cause: CHECKS },
   'snapshot rm': {},
   clone: {},
   'rm of the copy': {},
-  'update after a trial': {},
+  'update after a trial': { slack: 1.8, cause: WATCHES },
   'first backup': { slack: 3.6, cause: RESTICS },
   'later backup': { slack: 3.1, cause: RESTICS },
   'backup ls': { slack: 1.6, cause: RESTICS },
   'backup browse': { slack: 3.1, cause: RESTICS },
   'restore of a file': { slack: 5.3, cause: RESTICS },
-  'backup find': {},
-  'backup verify': {},
-  restore: {},
-  'backup rm': {},
+  'backup find': { slack: 3.8, cause: RESTICS },
+  'backup verify': { slack: 3.4, cause: RESTICS },
+  restore: { slack: 5.2, cause: RESTICS },
+  'backup rm': { slack: 2.6, cause: RESTICS },
   'dashboard, overview': {},
   'dashboard, snapshots': {},
   'dashboard, project-cost': {},
@@ -123,13 +123,13 @@ export const COMMANDS = {
   'dashboard, cost': {},
   'dashboard, backup-schedules': {},
   'dashboard, repositories': {},
-  'dashboard, backup-files': {},
-  'dashboard, backup-file': {},
+  'dashboard, backup-files': { slack: 4.2, cause: RESTICS },
+  'dashboard, backup-file': { slack: 6.2, cause: RESTICS },
   'dashboard, backups': { slack: 1.4, cause: RESTICS },
   'dashboard, backup-runs': { slack: 1.7, cause: RESTICS },
   prune: {},
   unprotect: { slack: 4.9, cause: WALKS },
-  'volume import': {},
+  'volume import': { slack: 2.1, cause: WALKS },
 } satisfies Record<string, Figure>;
 
 const commandRows = Object.entries(COMMANDS).flatMap(([name, figure]): [string, Figure][] => [
@@ -253,8 +253,8 @@ export const figures = {
     'PostgreSQL, 1 client': { slack: 1.6, cause: COMMIT },
     'PostgreSQL, 8 clients': { slack: 1.4, cause: COMMIT },
     'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
-    'PostgreSQL in a pool on XFS, 1 client': { slack: 1.6, cause: LOOP },
-    'PostgreSQL in a pool on XFS, 8 clients': { slack: 1.4, cause: LOOP },
+    'PostgreSQL in a pool on XFS, 1 client': {},
+    'PostgreSQL in a pool on XFS, 8 clients': { slack: 1.2, cause: LOOP },
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4, cause: REMOTE_COMMIT },
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.5, cause: REMOTE_COMMIT },
     'PostgreSQL in a protected directory, 1 client': { slack: 1.9, cause: COMMIT_IN_IMAGE },

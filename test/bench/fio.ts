@@ -54,13 +54,14 @@ export async function fio(
 
 /**
  * Writes a file through the page cache, as most programs do, and waits until it is on the disk. Returns
- * MiB/s.
+ * MiB/s. Give each round a new file: in a virtual machine, the memory of a deleted one can be eight times as
+ * fast as any other, and only a plain directory would get that for all its writes.
  */
 export async function writeBuffered(host: LabHost, container: string, file: string): Promise<number> {
   const mib = sized(300, 4);
   // Beside other tests, it would wait for the disks of all their hosts.
   const sync = isShort ? 'true' : 'sync';
-  await inside(host, container, `rm -f ${file}; ${sync}`);
+  await inside(host, container, sync);
   const script = `dd if=/dev/zero of=${file} bs=1M count=${String(mib)} conv=fsync 2>/dev/null`;
   return mib / ((await timedMs(() => inside(host, container, script))) / 1000);
 }

@@ -185,7 +185,7 @@ async function compareWithQemu(job: Job, condition = ''): Promise<void> {
 }
 
 test('measures reads and writes over iSCSI', async () => {
-  await createVolume(host, 'data', { size: '2G', access: 'iscsi' });
+  await createVolume(host, 'data', { size: '4G', access: 'iscsi' });
   await startIdle(host, 'fio', 'data');
   await writeFile(host, 'fio');
   await startYardstick();
@@ -193,8 +193,8 @@ test('measures reads and writes over iSCSI', async () => {
   const [ours, plain]: [number[], number[]] = [[], []];
   for (let round = 0; round < sized(5, 1); round += 1) {
     // The root of the container is a plain directory of the host.
-    plain.push(await writeBuffered(host, 'fio', '/buffered'));
-    ours.push(await writeBuffered(host, 'fio', '/data/buffered'));
+    plain.push(await writeBuffered(host, 'fio', `/buffered${String(round)}`));
+    ours.push(await writeBuffered(host, 'fio', `/data/buffered${String(round)}`));
   }
   atLeast('buffered writes by iSCSI, 300 MiB and fsync', median(ours), {
     goal: median(plain) / 4,
