@@ -362,6 +362,7 @@ export class MemoryEngine extends DockerClient {
     return {
       Id: id,
       Config: { Labels: this.images.get(id) },
+      RepoTags: [...this.tags].flatMap(([tag, tagged]) => (tagged === id ? tag : [])),
       RootFS: { Layers: [id] },
       ...this.imageFacts.get(id),
     };

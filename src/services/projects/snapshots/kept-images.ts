@@ -40,8 +40,12 @@ async function addTags(
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
-  for (const image of new Map(images.map((one) => [one.id, one])).values())
-    if (await engine.inspect(ctx, 'images', image.id)) await engine.tag(ctx, image.id, tagOf(set, image));
+  for (const image of new Map(images.map((one) => [one.id, one])).values()) {
+    const found = await engine.inspect(ctx, 'images', image.id);
+    // Each tag is an event, after which the registrator reads all containers of the image again.
+    if (found && !found.RepoTags.includes(tagOf(set, image)))
+      await engine.tag(ctx, image.id, tagOf(set, image));
+  }
 }
 
 /** The engine then deletes images that have no other tag. */

@@ -107,6 +107,13 @@ describe('the former image', () => {
     return { shop, ofDb, first };
   }
 
+  it('gets its tag only once', async () => {
+    const { shop } = await open();
+    const tag = vi.spyOn(shop.engine, 'tag');
+    await shop.takeSnapshot('manual');
+    expect(tag).not.toHaveBeenCalled();
+  });
+
   it('has a pin from the pull on, and survives a prune of everything', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
