@@ -233,7 +233,7 @@ function noteOn(project: Project, place: Place): string[] {
 export function backupNameOf(
   project: string,
   { key, kind, source }: Pick<Place, 'key' | 'kind' | 'source'>,
-  all: readonly Place[] = [],
+  all: readonly Place[],
 ): string {
   if (kind === 'local volume' && key === source) return source;
   const readable = path

@@ -98,7 +98,7 @@ export async function planClone(ctx: Ctx, deps: BackupDeps, request: PlanRequest
       `repository ${repository.name} has no containers of project ${project}: start it, and run "docker openebs backup create --project ${project}"`,
     );
   const saved = description.places ?? [];
-  const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
+  const places = own ? own.places.map((place) => asInBackup(own, place, saved)) : saved;
   const all = own ? ownContainersOf(own, description) : description.objects.containers;
   const links = saved.filter(({ isLink }) => isLink).map(({ source }) => source);
   const mountPaths = places.filter(({ isLeftOut }) => !isLeftOut).flatMap((one) => mountPathOf(one) ?? []);
@@ -159,13 +159,17 @@ async function chooseLastBackups(
 }
 
 /** Adds to a place of this host what its backup has found there: a directory, one file, or nothing. */
-function asInBackup(project: string, place: Place, saved: readonly SavedPlace[]): SavedPlace {
+function asInBackup({ definition, places }: Project, place: Place, saved: readonly SavedPlace[]): SavedPlace {
   const found = saved.find(({ key }) => key === place.key);
   // A backup takes these places from the Compose files as they are then, and skips those that do not exist.
   const isOptional = place.kind === 'project files' || place.isOnlyDeclared === true;
   const isAbsent = found?.kind === 'no data' || (isOptional && found?.backup === undefined);
   if (!isBackedUpInPlace(place) || isAbsent) return place;
-  return { ...place, backup: backupNameOf(project, place), isFile: found?.isFile === true };
+  return {
+    ...place,
+    backup: backupNameOf(definition.project, place, places),
+    isFile: found?.isFile === true,
+  };
 }
 
 /** A service that ran at the backup counts as running: the next backup may have stopped it just now. */

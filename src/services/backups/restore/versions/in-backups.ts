@@ -71,11 +71,11 @@ export async function findInBackups(
 type NamedPath = readonly [backupName: string, path: string];
 
 /** Each directory above the path may have been its place once, such as before `project protect`. */
-function pathsByName({ hostPath, path, place, project }: Located): NamedPath[] {
+function pathsByName({ hostPath, path, place, places, project }: Located): NamedPath[] {
   const paths: NamedPath[] = [];
   if (place?.kind === 'volume') paths.push([place.source, inData(path)]);
   // A local volume keeps its name when it becomes an openebs volume.
-  if (place?.kind === 'local volume') paths.push([backupNameOf(project, place), inData(path)]);
+  if (place?.kind === 'local volume') paths.push([backupNameOf(project, place, places), inData(path)]);
   if (hostPath === undefined) return paths;
   for (let above = hostPath; above !== '/'; above = posix.dirname(above))
     paths.push([directoryNameOf(project, above), inData(posix.relative(above, hostPath))]);
@@ -83,7 +83,7 @@ function pathsByName({ hostPath, path, place, project }: Located): NamedPath[] {
 }
 
 function directoryNameOf(project: string, key: string): string {
-  return backupNameOf(project, { kind: 'directory', key, source: key });
+  return backupNameOf(project, { kind: 'directory', key, source: key }, []);
 }
 
 /** Only the description of its time says where a volume was mounted, such as before `project unprotect`. */

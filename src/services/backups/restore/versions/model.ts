@@ -42,6 +42,8 @@ export interface Located {
   readonly hostPath: string | undefined;
   /** Missing for a file of the definition that is in no place. */
   readonly place: SavedPlace | undefined;
+  /** All places of the project, on which the names of their backups depend. */
+  readonly places: readonly SavedPlace[];
   /** In that place. Begins with `/`. */
   readonly path: string;
 }

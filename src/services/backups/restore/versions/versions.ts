@@ -96,10 +96,16 @@ function locate({ files, places, source }: Layout, request: VersionsRequest): Lo
   const hostPath = directories
     .map((directory) => posix.resolve(directory, typed))
     .find((one) => files.some(({ copy, path }) => copy !== null && path === one));
-  if (hostPath !== undefined) return { project, hostPath, place: undefined, path: '/' };
+  if (hostPath !== undefined) return { project, hostPath, place: undefined, places, path: '/' };
   const { path, place } = findPath(withData, { typed, directories });
   const top = ownPathOf(place);
-  return { project, hostPath: top.startsWith('/') ? posix.resolve(top, `.${path}`) : undefined, place, path };
+  return {
+    project,
+    hostPath: top.startsWith('/') ? posix.resolve(top, `.${path}`) : undefined,
+    place,
+    places,
+    path,
+  };
 }
 
 function describeOtherHosts({ node, projects, records }: BackupDeps, project: string): string[] {

@@ -152,7 +152,7 @@ describe('a project of this host', () => {
   it('restores each of its places, and fails if the backup lacks one', async () => {
     const { cluster, started } = await start();
     const [media, mail] = [placeOf('directory', '/srv/media'), placeOf('directory', '/srv/mail')];
-    const saved = [media, mail].map((place) => ({ ...place, backup: backupNameOf('shop', place) }));
+    const saved = [media, mail].map((place) => ({ ...place, backup: backupNameOf('shop', place, []) }));
     const specs = {
       web: {
         HostConfig: {
@@ -174,7 +174,9 @@ describe('a project of this host', () => {
   it('restores into no volume, because other hosts can read those', async () => {
     const { cluster } = await start();
     const places = [
-      placeOf('directory', '/srv/keys', { backup: backupNameOf('shop', placeOf('directory', '/srv/keys')) }),
+      placeOf('directory', '/srv/keys', {
+        backup: backupNameOf('shop', placeOf('directory', '/srv/keys'), []),
+      }),
     ];
     const specs = { web: { HostConfig: { Binds: ['/srv/keys:/keys'] } } };
     cluster.defineProject(specs, { places });

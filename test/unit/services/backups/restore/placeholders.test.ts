@@ -6,6 +6,7 @@ import { readProjectBackup } from '../../../../../src/services/backups/restore/d
 import { composeUp } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
 import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
+import { fakeCompose } from '../../../../fakes/services/copies/copy-plugins.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
 const [SAVED, NEWER] = ['a'.repeat(64), 'b'.repeat(64)];
@@ -153,12 +154,13 @@ it('has a backup and a placeholder for the local anonymous volume of each replic
     await docker.create(ctx, 'volumes', name, {});
     hosts.restic.directories.set(name, { '/file': name });
   }
-  await composeUp(hosts, { mounts: [`${SAVED}:/data`], service: { volumes: ['/data'] } });
+  // The backups are numbered by the names of the volumes, and not by the replicas.
+  await composeUp(hosts, { mounts: [`${NEWER}:/data`], service: { volumes: ['/data'] } });
   const { Image, Labels } = appOf(hosts).spec;
   await docker.createAsUser(ctx, 'containers', 'shop-app-2', {
     Image,
     Labels: { ...Labels, 'com.docker.compose.container-number': '2' },
-    HostConfig: { Binds: [`${NEWER}:/data`] },
+    HostConfig: { Binds: [`${SAVED}:/data`] },
   });
   await hosts.openebs('project protect shop -o backup=daily:2 -o backup-verify=none');
   const backups = hosts.restic.stored.map(({ backup }) => backup);
@@ -167,7 +169,14 @@ it('has a backup and a placeholder for the local anonymous volume of each replic
   const { placeholders } = await readProjectBackup(ctx, open);
   const volumes = placeholders.flatMap(({ mounts }) => mounts.map(({ volume }) => volume));
   expect(placeholders.map(({ number }) => number)).toEqual(['1', '2']);
-  expect(backups.filter(({ type }) => type === 'directory').map(({ name }) => name)).toEqual(volumes);
+  const names = backups.filter(({ type }) => type === 'directory').map(({ name }) => name);
+  expect(names.toSorted()).toEqual(volumes.toSorted());
+
+  // A copy takes the data of the first replica.
+  fakeCompose();
+  await hosts.openebs('project clone shop --as old --repo main');
+  const copied = [...hosts.restic.directories].filter(([directory]) => directory.includes('/copy-'));
+  expect(copied.map(([, files]) => files['/file'])).toEqual([NEWER]);
 });
 
 it('refuses a rollback until a placeholder is replaced', async () => {
