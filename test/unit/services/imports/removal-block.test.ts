@@ -4,9 +4,10 @@ import { expect, it } from 'vitest';
 import { blockOf } from '../../../support/pages.js';
 
 it.each([
-  ['deletes the directory', '/kept/my data', 0, 'rm|-r|/kept/my data|'],
+  ['deletes the directory', '/my disk/.openebs-originals/a', 0, 'rm|-r|/my disk/.openebs-originals/a|'],
+  ["deletes nothing if the volume is the user's own", '/srv/data', 0, ''],
   ['deletes nothing if the volume shows no directory', '', 0, ''],
-  ['deletes nothing if the volume is in use', '/kept/data', 1, ''],
+  ['deletes nothing if the volume is in use', '/var/lib/openebs-originals/a', 1, ''],
 ])('%s', (_, device, codeOfRemoval, asRoot) => {
   const script = `
     docker() { if [ "$1" = inspect ]; then echo '${device}'; else return ${String(codeOfRemoval)}; fi; }
