@@ -39,9 +39,13 @@ export function idleService(more: object = {}): object {
   };
 }
 
-/** Returns a script that runs a command as a person does: at a terminal, and with "y" for its question. */
+/**
+ * Returns a script that runs a command as a person does: at a terminal, with "y" for its question, and with
+ * Enter for each offer.
+ */
 export function agreeing(command: string): string {
-  return `echo y | SHELL=/bin/bash script -qec 'set -o pipefail; ${command} 2>&1 | cat' /dev/null`;
+  const typing = '{ echo y; while sleep 1 && echo; do :; done; }';
+  return `${typing} | TERM=dumb SHELL=/bin/bash script -qec 'stty -echo; ${command}' /dev/null`;
 }
 
 export class Application {
