@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { writeSpec } from '../../src/dataplane/roles/role-directory.js';
-import { execOk, waitFor } from '../support/exec.js';
+import { execOk, sleep, waitFor } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { addManyVolumes } from '../support/many-volumes.js';
 import {
@@ -253,5 +253,7 @@ test('measures lookups of a thousand volumes while etcd is paused', async () => 
       yardstick: `fixed; median ${median(times).toFixed(2)} ms, including the connection`,
     });
   }
+  // Right after these calls, it depends on when V8 has last collected. An idle plugin does that by itself.
+  await sleep(sized(45_000, 0));
   atMost('plugin memory, 1,000 volumes', await pluginRssMb(), { goal: 200, unit: 'MB', yardstick: 'fixed' });
 });
