@@ -15,7 +15,9 @@ import {
   type SharingJobs,
 } from '../../dataplane/jobs/jobs.js';
 import type { HostDisk } from '../../dataplane/user-files/disk.js';
+import { openPath, pathIn } from '../../dataplane/user-files/open-path.js';
 import { AppError, isTemporary } from '../../errors.js';
+import { syncPath } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
 import { plain } from '../../lib/text.js';
 import { hidingPlaceOf, makeHidingPlace, renameDirectory } from './renames.js';
@@ -400,9 +402,14 @@ export class JobDirectories implements Directories {
     throw failure(`cannot rename ${pair.to} back to ${pair.from}`, end);
   }
 
-  async syncVolumes(ctx: Ctx, directory: string): Promise<void> {
-    const end = await this.#inVolumes(ctx, SYNC, { from: directory, to: directory });
-    if (end.code !== 0) throw failure("cannot write the list of Docker's volumes to the disk", end);
+  /** Without a job, because stopped containers wait for it. */
+  syncVolumes(ctx: Ctx, directory: string): Promise<void> {
+    const { source } = mountOfVolumes(directory);
+    return this.#disk.access(ctx, 'sync', source, async (rules) => {
+      await using opened = await openPath(source, rules);
+      if (!opened.found?.stats.isDirectory()) throw new MissingSourceError(source);
+      await syncPath(pathIn(opened.found.handle));
+    });
   }
 
   /** Linux renames only within one mount, so the script gets Docker's directory of all local volumes. */

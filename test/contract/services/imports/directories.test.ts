@@ -1,8 +1,9 @@
 /** The fake directories of imports, and the real ones with the rsync of the image, pass the same suite. */
 import * as fs from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import type { SharingJobs } from '../../../../src/dataplane/jobs/jobs.js';
 import { HostDisk } from '../../../../src/dataplane/user-files/disk.js';
@@ -328,8 +329,26 @@ describe('with real programs', () => {
     expect(synced.splice(0)).toEqual(['/volumes/db:', '/volumes/kept: _data', '/volumes: db kept']);
     await host.directories.putBack(ctx, pair);
     expect(synced.splice(0)).toEqual(['/volumes/db: _data', '/volumes/kept:', '/volumes: db kept']);
-    fs.rmSync(dirname(pair.from), { recursive: true });
-    await host.directories.syncVolumes(ctx, pair.from);
-    expect(synced).toEqual(['/volumes: kept']);
+  });
+
+  it('syncs the list of volumes without a container', async () => {
+    let starts = 0;
+    const host = startReal(undefined, () => (starts += 1));
+    const removed = host.pathOf('db');
+    const volumes = dirname(dirname(removed));
+    fs.rmSync(dirname(removed), { recursive: true });
+    await using handle = await fs.promises.open(volumes);
+    const synced: string[] = [];
+    const spy = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'sync');
+    onTestFinished(() => {
+      spy.mockRestore();
+    });
+    spy.mockImplementation(async function (this: FileHandle) {
+      synced.push(await fs.promises.readlink(`/proc/self/fd/${String(this.fd)}`));
+    });
+    await host.directories.syncVolumes(ctx, removed);
+    expect({ starts, synced }).toEqual({ starts: 0, synced: [volumes] });
+    fs.rmdirSync(volumes);
+    await expect(host.directories.syncVolumes(ctx, removed)).rejects.toMatchObject({ code: 'not_found' });
   });
 });

@@ -23,7 +23,7 @@ function endingWith(code: number, jobs: Job[] = []): Directories {
 }
 
 const calls: Record<
-  Exclude<keyof Directories, 'inSeries' | 'hidingPlaceOf' | 'hide' | 'rename'>,
+  Exclude<keyof Directories, 'inSeries' | 'hidingPlaceOf' | 'hide' | 'rename' | 'syncVolumes'>,
   (directories: Directories) => Promise<unknown>
 > = {
   inspect: (one) => one.inspect(ctx, '/srv/db'),
@@ -35,7 +35,6 @@ const calls: Record<
   discard: (one) => one.discard(ctx, '/srv/db'),
   setAside: (one) => one.setAside(ctx, rename),
   putBack: (one) => one.putBack(ctx, rename),
-  syncVolumes: (one) => one.syncVolumes(ctx, '/srv/db'),
 };
 
 it.each(Object.entries(calls))('%s fails if its job fails or cannot start', async (_name, call) => {
