@@ -197,8 +197,9 @@ const MISSING = 3;
 /** `rmdir` and `mv --no-copy` cannot lose a file. A directory may also be a symbolic link to one. */
 const EXISTS = 'exists() { [ -e "$1" ] || [ -L "$1" ]; }';
 const SYNC = 'for one in "${1%/*}" "${2%/*}" "$volumes"; do [ ! -d "$one" ] || sync "$one"; done';
-/** Makes the two arguments absolute. */
+/** These make the arguments absolute. */
 const IN_VOLUMES = 'set -- "$volumes/$1" "$volumes/$2"';
+const IN_PARENT = 'set -- "$parent/$1"';
 const SET_ASIDE = `${EXISTS}
   if exists "$1"; then
     if exists "$2"; then rmdir "$2"; fi
@@ -427,7 +428,7 @@ export class JobDirectories implements Directories {
   /** Runs a script whose argument is this path. */
   async #inParent(ctx: Ctx, what: string, script: string, directory: string): Promise<void> {
     const end = await this.#run(ctx, {
-      command: ['sh', '-ec', script, 'import', path.join('/parent', path.basename(directory))],
+      command: ['sh', '-ec', `${IN_PARENT}; ${script}`, 'import', path.basename(directory)],
       mounts: [{ source: path.dirname(directory), target: '/parent', isReadOnly: false }],
       capabilities: ['DAC_OVERRIDE', 'FOWNER'],
     });

@@ -7,7 +7,7 @@ import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
 import type { Core } from '../core.js';
-import type { DirectoriesOf } from './directories.js';
+import type { DirectoriesOf, FoundDirectory } from './directories.js';
 import { KEPT_LABEL } from './originals.js';
 
 export const keptOriginalShape = z.object({
@@ -102,7 +102,7 @@ export class KeptOriginals {
    * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
    */
   async delete(ctx: Ctx, original: KeptOriginal): Promise<void> {
-    const { identity, kind, name, volume } = original;
+    const { kind, name, volume } = original;
     const directory = await this.find(ctx, original);
     if (directory === null) return;
     const users = await this.#usersOf(ctx, name, directory);
@@ -110,18 +110,17 @@ export class KeptOriginals {
       throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
     // The originals of one import are deleted side by side, so their jobs need names of their own.
     const directories = this.#directoriesOf(`original-${volume.id}`);
-    const found = await directories.inspect(ctx, directory);
-    if (found !== null && found.mounts.length > 0) {
-      const mounts = few(found.mounts.map((one) => plain(`${directory}/${one}`)));
-      throw new AppError('conflict', `${plain(name)} has other file systems in it: unmount ${mounts}`);
+    const check = async () => {
+      rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
+    };
+    if (kind === 'local volume') {
+      await check();
+      return this.#core.engine.remove(ctx, 'volumes', name);
     }
-    if (found !== null && found.identity !== identity)
-      throw new AppError(
-        'conflict',
-        `${plain(name)} is no longer the directory that was set aside: check its files, and delete it yourself`,
-      );
-    if (kind === 'directory') await directories.discard(ctx, directory);
-    else await this.#core.engine.remove(ctx, 'volumes', name);
+    await directories.inSeries(ctx, { read: [directory], written: [path.dirname(directory)] }, async () => {
+      await check();
+      await directories.discard(ctx, directory);
+    });
   }
 
   async #usersOf(ctx: Ctx, name: string, directory: string): Promise<string[]> {
@@ -129,4 +128,21 @@ export class KeptOriginals {
       .filter(({ Mounts }) => Mounts.some(({ Name, Source }) => Name === name || isWithin(Source, directory)))
       .map(nameOf);
   }
+}
+
+function rejectIfChanged(
+  { identity, name }: KeptOriginal,
+  directory: string,
+  found: FoundDirectory | null,
+): void {
+  if (found === null) return;
+  if (found.mounts.length > 0) {
+    const mounts = few(found.mounts.map((one) => plain(`${directory}/${one}`)));
+    throw new AppError('conflict', `${plain(name)} has other file systems in it: unmount ${mounts}`);
+  }
+  if (found.identity !== identity)
+    throw new AppError(
+      'conflict',
+      `${plain(name)} is no longer the directory that was set aside: check its files, and delete it yourself`,
+    );
 }

@@ -311,6 +311,22 @@ describe('with real programs', () => {
     expect(starts).toBe(1);
   });
 
+  it('inspects and deletes a directory in one container, and nothing beside it', async () => {
+    let starts = 0;
+    const host = startReal(undefined, () => (starts += 1));
+    const { directories } = host;
+    const parent = dirname(host.pathOf('hidden'));
+    const [original, other] = [join(parent, '-r *'), join(parent, 'other')];
+    for (const one of [original, other]) host.make(one, 'rows');
+    const alone = await directories.inspect(ctx, original);
+    starts = 0;
+    await directories.inSeries(ctx, { read: [original], written: [parent] }, async () => {
+      expect(await directories.inspect(ctx, original)).toEqual(alone);
+      await directories.discard(ctx, original);
+    });
+    expect([starts, host.read(original), host.read(other)]).toEqual([1, null, 'rows']);
+  });
+
   it('syncs the directories of both volumes after each rename', async () => {
     const synced: string[] = [];
     const sync = { path: '/spies/sync', mode: 0o755, content: '#!/bin/sh\necho "$1:" $(ls "$1")' };
