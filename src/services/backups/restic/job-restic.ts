@@ -88,19 +88,42 @@ export class JobRestic implements Restic {
     this.#parts = parts;
   }
 
-  async list(ctx: Ctx, repository: Repository, { isInUse = false }: ListOptions = {}): Promise<Backup[]> {
-    const all = await (isInUse ? this.#list(ctx, repository, []) : this.listAll(ctx, repository));
+  async list(ctx: Ctx, repository: Repository, options?: ListOptions): Promise<Backup[]> {
+    const all = await this.listAll(ctx, repository, [], options);
     return all.filter(({ incomplete }) => incomplete === undefined);
   }
 
-  listAll(ctx: Ctx, repository: Repository, ids: readonly string[] = []): Promise<Backup[]> {
+  async listAll(
+    ctx: Ctx,
+    repository: Repository,
+    ids: readonly string[] = [],
+    { isInUse = false }: ListOptions = {},
+  ): Promise<Backup[]> {
     // Forces the check, because it fails within seconds if the server is down, and a user is waiting.
-    this.#checked.delete(repository.name);
-    return this.#list(ctx, repository, ids);
+    if (!isInUse) this.#checked.delete(repository.name);
+    // Neither job writes, so they run side by side. The list counts only once the check has passed.
+    const rejected = new AbortController();
+    const checking = this.#rejectOther(ctx, repository).catch((reason: unknown) => {
+      rejected.abort();
+      throw reason;
+    });
+    const signal = AbortSignal.any([ctx.signal, rejected.signal]);
+    const reading = this.#readList({ ...ctx, signal }, repository, ids);
+    await Promise.allSettled([checking, reading]);
+    await checking;
+    const list = await reading;
+    const backups = list
+      .backups()
+      .filter(
+        (one) =>
+          ids.length === 0 ||
+          ids.some((id) => one.id.startsWith(id) || list.snapshotIdOf(one).startsWith(id)),
+      );
+    this.#noteParts(list, backups);
+    return backups;
   }
 
-  async #list(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<Backup[]> {
-    await this.#rejectOther(ctx, repository);
+  async #readList(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {
     const list = new SnapshotList();
     try {
       await this.#readSnapshots(
@@ -113,20 +136,14 @@ export class JobRestic implements Restic {
       if (ids.length > 0 || !hasProblem(reason, 'failed')) throw reason;
       return this.#listAroundCrashes(ctx, repository);
     }
-    return list
-      .backups()
-      .filter(
-        (one) =>
-          ids.length === 0 ||
-          ids.some((id) => one.id.startsWith(id) || list.snapshotIdOf(one).startsWith(id)),
-      );
+    return list;
   }
 
   /**
    * restic skips a snapshot that it cannot decrypt, but crashes on a file of less than 16 bytes. Halving the
    * IDs finds such files.
    */
-  async #listAroundCrashes(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+  async #listAroundCrashes(ctx: Ctx, repository: Repository): Promise<SnapshotList> {
     const command = { words: ['list', 'snapshots'] };
     const text = await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES);
     const list = new SnapshotList();
@@ -148,7 +165,7 @@ export class JobRestic implements Restic {
       await read(ids.slice(half));
     };
     await read(text.match(/^[0-9a-f]{64}$/gm) ?? []);
-    return list.backups();
+    return list;
   }
 
   async #readSnapshots(
@@ -390,16 +407,21 @@ export class JobRestic implements Restic {
     if (sharedPrefixOf(id) === null) return { snapshotId: id };
     if (!this.#located.has(id)) {
       const shared = await this.#readShared(ctx, repository, [id]);
-      for (const one of shared.backups())
-        this.#located.set(one.id, {
-          snapshotId: shared.snapshotIdOf(one),
-          part: one.name,
-          isDirectory: one.type === 'directory',
-        });
+      this.#noteParts(shared, shared.backups());
     }
     const located = this.#located.get(id);
     if (located) return located;
     throw this.#error(repository, `it has no backup ${id.slice(0, 8)}`);
+  }
+
+  /** Whoever has listed backups often reads one of them next, which then needs no job to find it. */
+  #noteParts(list: SnapshotList, backups: readonly Backup[]): void {
+    for (const one of backups.filter(({ id }) => sharedPrefixOf(id) !== null).slice(-MAX_KNOWN_PARTS))
+      this.#located.set(one.id, {
+        snapshotId: list.snapshotIdOf(one),
+        part: one.name,
+        isDirectory: one.type === 'directory',
+      });
   }
 
   /** Reads the shared snapshots that have any of these backups. */

@@ -207,7 +207,12 @@ export interface Restic {
    * Like `list`, but with the incomplete backups.
    * @param ids beginnings of IDs. Reads only these, so that no other file matters, and no mark either
    */
-  listAll(ctx: Ctx, repository: Repository, ids?: readonly string[]): Promise<Backup[]>;
+  listAll(
+    ctx: Ctx,
+    repository: Repository,
+    ids?: readonly string[],
+    options?: ListOptions,
+  ): Promise<Backup[]>;
   /** Waits as long as a backup would, until no prune or the like has locked the repository. */
   awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */

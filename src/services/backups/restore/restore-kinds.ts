@@ -129,7 +129,7 @@ async function rejectUnlessOfVolume(
   { repositories, restic }: BackupDeps,
   { backup: { id }, repository }: RestoreSource,
 ): Promise<void> {
-  const listed = await restic.listAll(ctx, await repositories.get(ctx, repository), [id]);
+  const listed = await restic.listAll(ctx, await repositories.get(ctx, repository), [id], { isInUse: true });
   if (listed.some((one) => one.id === id && one.type === 'volume')) return;
   const text = `repository ${repository} has no backup ${id.slice(0, 8)} of a volume: choose one from "docker openebs backup ls"`;
   throw new AppError('conflict', text);

@@ -14,6 +14,7 @@ import { AllowedRepositories } from '../../../../src/services/backups/restic/all
 import { buildRestic } from '../../../../src/services/backups/restic/build.js';
 import { lockOwnerOf } from '../../../../src/services/backups/restic/locks.js';
 import type { Restic } from '../../../../src/services/backups/restic/restic.js';
+import { sharedTagsOf } from '../../../../src/services/backups/restic/shared-snapshots.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { Job, JobEnd } from '../../../../src/dataplane/jobs/jobs.js';
 import { AppError } from '../../../../src/errors.js';
@@ -203,6 +204,42 @@ it('writes nothing to another repository at the same URL', async () => {
   await expect(restic.backup(ctx, other, request)).rejects.toMatchObject({ problem: 'missing' });
   await expect(restic.forget(ctx, other, [ID])).rejects.toMatchObject({ problem: 'missing' });
   expect(new Set(jobs.map(wordsOf))).toEqual(new Set(['cat config']));
+});
+
+describe('a list', () => {
+  const snapshot = { id: ID, time: '2026-01-01T00:00:00Z', hostname: 'db', tags: tagsOf(identity) };
+
+  beforeEach(() => {
+    scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify([snapshot]) });
+  });
+
+  it('is read beside the check of the ID, and never returned from another repository', async () => {
+    await restic.list(ctx, repository);
+    scripts['cat config'] = () => ({ code: 0, output: JSON.stringify({ id: ID }) });
+    await expect(restic.list(ctx, repository)).rejects.toMatchObject({ problem: 'missing' });
+    expect(jobsOf('snapshots')).toHaveLength(2);
+  });
+
+  it('ends with the error of the check, although its own job hangs', async () => {
+    scripts['cat config'] = scripts['snapshots'] = () => ({});
+    await expect(restic.list(ctx, repository)).rejects.toMatchObject({ problem: 'unreachable' });
+  });
+
+  it('needs no second check for a repository in use', async () => {
+    for (const ids of [[], [ID]])
+      expect(await restic.listAll(ctx, repository, ids, { isInUse: true })).toMatchObject([{ id: ID }]);
+    expect(jobsOf('cat config')).toHaveLength(1);
+  });
+
+  it('saves the search for a backup that shares its snapshot', async () => {
+    const tags = [...sharedTagsOf({ ...identity, type: 'directory' }), 'part=media///1/1'];
+    scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify([{ ...snapshot, tags }]) });
+    scripts['dump'] = () => ({ code: 0 });
+    const [part] = await restic.list(ctx, repository);
+    jobs = [];
+    await restic.readFile(ctx, repository, { id: part!.id, path: '/data/file', maxBytes: 1 });
+    expect(jobs.map(wordsOf)).toEqual([`dump ${ID} /data/media/file`]);
+  });
 });
 
 it('removes a backup that lacks files, and says so if it cannot', async () => {
