@@ -41,10 +41,10 @@ export function idleService(more: object = {}): object {
 
 /**
  * Returns a script that runs a command as a person does: at a terminal, with "y" for its question, and with
- * Enter for each offer.
+ * `later` for each offer. It types slowly, because `script` keeps all unread input in memory.
  */
-export function agreeing(command: string): string {
-  const typing = '{ echo y; while sleep 1 && echo; do :; done; }';
+export function agreeing(command: string, later = ''): string {
+  const typing = `{ echo y; while sleep 1 && echo ${later}; do :; done; }`;
   return `${typing} | TERM=dumb SHELL=/bin/bash script -qec 'stty -echo; ${command}' /dev/null`;
 }
 

@@ -175,8 +175,8 @@ describe.skipIf(whyNoConda !== null)(`the update of a project${whyNoConda ? `: $
   it('offers the rollback if only the real update fails', async () => {
     await publish('third');
     await shop.write({ '/srv/check.sh': 'touch /srv/flags/third' });
-    const asking = agreeing('docker openebs project update --check "sh /srv/check.sh"');
-    const { code, stdout } = await shop.try(asking.replace('echo y', 'yes'));
+    const asking = agreeing('docker openebs project update --check "sh /srv/check.sh"', 'y');
+    const { code, stdout } = await shop.try(asking);
     expect(code).toBe(1);
     expect(stdout).toContain('rolled project shop back');
     expect(await shop.inside('app', 'echo $VERSION')).toBe('second');
