@@ -372,6 +372,7 @@ async function buildHelpers(
       counts,
       paths,
       fileSystems,
+      balloons,
       readActivities,
       readPools: () => readPools(paths),
     }),

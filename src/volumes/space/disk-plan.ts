@@ -34,6 +34,8 @@ export interface Plan {
   readonly hasBalloons: boolean;
   /** What each volume was fitted to (`wholeBytesOf`), unless the disk runs low. */
   readonly wholeBytes: number;
+  /** The sum of `VolumeSpace.pending`. A file from fallocate(2) stays pending until it is written. */
+  readonly pendingBytes: number;
   /** The sum of `VolumeSpace.urgent`. */
   readonly urgentBytes: number;
   /**
@@ -163,6 +165,7 @@ export function planOf(
   const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
   const minPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
   return {
+    pendingBytes: volumes.reduce((total, { pending }) => total + pending, 0),
     urgentBytes: urgentBytesOf(volumes),
     watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
     freeBytes: disk.freeBytes,

@@ -9,7 +9,7 @@ import type { DeviceActivity } from '../../dataplane/access/activity.js';
 import type { FileSystems } from '../../dataplane/file-systems/file-systems.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Measured } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, isShortOfSpace } from '../../dataplane/pools/pool-space.js';
+import { isShortOfSpace, type ReportedPool } from '../../dataplane/pools/pool-space.js';
 import { formatSize } from '../../lib/size.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { SpaceReport } from '../../cluster/state/node-records.js';
@@ -18,6 +18,7 @@ import type { MountCounts } from '../using/mount-counts.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, isShared, isStoredOn } from '../records/volume.js';
+import type { Balloons } from './balloons.js';
 
 export interface VolumeUseDeps {
   readonly node: string;
@@ -25,7 +26,8 @@ export interface VolumeUseDeps {
   readonly counts: MountCounts;
   readonly paths: HostPaths;
   readonly fileSystems: FileSystems;
-  readonly readPools: () => Promise<Readonly<Record<string, PoolSpace>>>;
+  readonly balloons: Pick<Balloons, 'pendingBytesOn'>;
+  readonly readPools: () => Promise<Readonly<Record<string, ReportedPool>>>;
   readonly readActivities: () => Promise<ReadonlyMap<string, DeviceActivity>>;
 }
 
@@ -77,7 +79,7 @@ const MEASURE_ONE_MS = 1000;
 export class VolumeUse {
   readonly #deps: VolumeUseDeps;
   #isMeasuring = false;
-  #pools: Readonly<Record<string, PoolSpace>> = {};
+  #pools: Readonly<Record<string, ReportedPool>> = {};
   /** By volume id. */
   #measured: ReadonlyMap<string, Measurement> = new Map();
   #uses = new Map<string, Use>();
@@ -170,8 +172,10 @@ export class VolumeUse {
    * only sign.
    */
   #isPoolFull(pool: string): boolean {
-    const disk = this.#pools[pool];
-    return !disk || isShortOfSpace(disk, this.#measured.size);
+    const space = this.#pools[pool];
+    if (!space) return true;
+    const freeBytes = space.freeBytes - this.#deps.balloons.pendingBytesOn(space.disk ?? '');
+    return isShortOfSpace({ ...space, freeBytes }, this.#measured.size);
   }
 
   /** Compares with the last call, to know since when each device has had no activity. */
@@ -216,7 +220,7 @@ export class VolumeUse {
     return found ? path.basename(found.device) : null;
   }
 
-  pools(): Readonly<Record<string, PoolSpace>> {
+  pools(): Readonly<Record<string, ReportedPool>> {
     return this.#pools;
   }
 

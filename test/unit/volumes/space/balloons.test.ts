@@ -21,6 +21,8 @@ const GIB = 2 ** 30;
 interface Volume {
   sizeBytes: number;
   hasNoLimit?: boolean;
+  /** The part of `used` that has no blocks on the disk. */
+  unwritten?: number;
   /** How long its balloon needs for a change of more than 100 GiB. */
   slowMs?: number;
   /** How long each change of its balloon waits for a busy disk. */
@@ -58,6 +60,8 @@ let measured: number;
 let shared: number;
 let claimed: number;
 const recounts: unknown[] = [];
+/** What the pool was last asked to make room for. */
+let announced: number;
 let isEtcdAvailable: boolean;
 /** How long `host` has been unavailable; null while that is unknown. */
 let unavailableMs: number | null;
@@ -75,7 +79,7 @@ beforeEach(() => {
   reasons = [];
   purgeMs = 0;
   keptForRoot = 0;
-  measured = 0;
+  measured = announced = 0;
   shared = claimed = recounts.length = 0;
   isEtcdAvailable = true;
   unavailableMs = 0;
@@ -93,7 +97,7 @@ function put(id: string, node: string | null, used = 0): Volume {
   return volume;
 }
 
-const allocatedBy = ({ used, deleted, lost }: Volume) => used + deleted + lost;
+const allocatedBy = ({ used, deleted, lost, unwritten = 0 }: Volume) => used + deleted + lost - unwritten;
 const freeIn = ({ sizeBytes, used, balloon }: Volume) => sizeBytes - used - balloon;
 const recordOf = (id: string): VolumeRecord => ({
   ...readyVolumeWith({ node: 'host', sizeBytes: volumes.get(id)?.sizeBytes ?? 0 }),
@@ -145,6 +149,7 @@ function start(node: string): Balloons {
             return Promise.resolve(void recounts.push(scope));
           },
           disk: () => Promise.resolve(disk()),
+          makeRoom: (_ctx, bytes) => Promise.resolve(void (announced = bytes)),
           usage: ({ volumeId: id }) => {
             const volume = volumes.get(id);
             return Promise.resolve(volume ? { allocatedBytes: allocatedBy(volume), idleBytes: 0 } : null);
@@ -576,6 +581,17 @@ it('balloons stay empty while the disk has plenty of space, and grow before a mo
   otherData = 0;
   await balloons.mounted(ctx, recordOf('three'));
   expect(promised()).toBe(30 * GIB);
+});
+
+it('a pool that runs low is told what its volumes have allocated but not written', async () => {
+  put('one', 'host', 3 * GIB).unwritten = 2 * GIB;
+  const balloons = start('host');
+  balloons.start({ ...ctx, signal: stopping.signal });
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(announced).toBe(0);
+  otherData = 14 * GIB;
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect([announced, balloons.pendingBytesOn('disk')]).toEqual([2 * GIB, 2 * GIB]);
 });
 
 it('balloons do not grow on a disk without any free space, because that needs space', async () => {

@@ -15,6 +15,7 @@ const MIB = 2 ** 20;
 let space: Measured;
 let activity: { ended: string; waiting: number };
 let poolFree: number;
+let pending: number;
 /** Number of volumes that were measured. */
 let measured: number;
 let use: VolumeUse;
@@ -29,7 +30,7 @@ beforeEach(() => {
     device: '/dev/loop1',
   };
   activity = { ended: '1 1', waiting: 0 };
-  poolFree = 0;
+  poolFree = pending = 0;
   measured = 0;
   const volumes = ['db', 'away'].map((name) => ({
     ...readyVolumeWith({ node: 'here', sizeBytes: 1024 * MIB }),
@@ -47,6 +48,7 @@ beforeEach(() => {
         return Promise.resolve(mounts.map(() => space));
       },
     }),
+    balloons: { pendingBytesOn: () => pending },
     readPools: () => Promise.resolve({ default: { sizeBytes: 10 * 1024 * MIB, freeBytes: poolFree } }),
     readActivities: () => Promise.resolve(new Map([['loop1', activity]])),
   });
@@ -87,6 +89,12 @@ it('says that the pool is full only while it is', async () => {
   expect(await problem()).toContain('because pool default is full');
   poolFree = 7000 * MIB;
   expect(await problem()).toBeNull();
+});
+
+it('says so too if files without blocks have taken its free space', async () => {
+  space = { ...space, free: 0, balloon: 800 * MIB };
+  [poolFree, pending] = [7000 * MIB, 6500 * MIB];
+  expect(await problem()).toContain('because pool default is full');
 });
 
 it('knows at the last unmount that a container has filled the pool since the pool was measured', async () => {
