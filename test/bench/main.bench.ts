@@ -173,7 +173,7 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
 async function compareWithQemu(job: Job, condition = ''): Promise<void> {
   // They take turns, for about a second each, because the speed of a machine changes within seconds.
   const [ours, theirs]: [number[], number[]] = [[], []];
-  for (let round = 0; round < sized(3, 1); round += 1) {
+  for (let round = 0; round < sized(5, 1); round += 1) {
     ours.push(await fio(host, 'fio', job, 1));
     theirs.push(await qemuBench(job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10)));
   }

@@ -2,12 +2,13 @@
 import { afterAll, expect, test } from 'vitest';
 import { Application, applicationHost } from '../support/applications.js';
 import { whyNoConda } from '../support/conda.js';
+import { sleep } from '../support/exec.js';
 import { makeSharingPool } from '../support/snapshots.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
 const SERVICES = ['db', 'cache', 'web'];
 const POOL = '/var/lib/openebs/pools/instant';
-const ROUNDS = sized(3, 1);
+const ROUNDS = sized(7, 1);
 const DATA_MIB = sized(10 * 1024, 64);
 
 afterAll(() => {
@@ -53,6 +54,8 @@ test('measures the clone of a project', async ({ skip }) => {
   }
   // Not in turns: the plugin still works on each `up` when that has returned.
   for (let round = 0; round < ROUNDS; round += 1) {
+    // And on the removal of the last copy, whose 10 GiB xfs frees in the background.
+    await sleep(sized(3000, 0));
     const before = await usedMiB();
     clones.push(await timedMs(() => shop.run('docker openebs project clone --as staging --yes')));
     growths.push((await usedMiB()) - before);
