@@ -19,6 +19,8 @@ sub scan {
     if ($other_files > 0 && write_list($list, $lines)) {
         $files++;
         push @restic, '--tag=sparse-list';
+        local $| = 1;
+        print qq({"message_type":"sparse-list"}\n);
     }
     exec { $restic[0] } @restic, announce_files($files) or die "cannot run restic: $!\n";
 }

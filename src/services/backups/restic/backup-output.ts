@@ -1,7 +1,14 @@
 /** Follows what one `restic backup` prints, and says whether its snapshot is complete. */
 import { parseJson } from '../../../lib/json.js';
 import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './failures.js';
-import { backupStatus, type ResticSummary, backupSummary, partsMessage, scanMessage } from './messages.js';
+import {
+  backupStatus,
+  type ResticSummary,
+  backupSummary,
+  partsMessage,
+  scanMessage,
+  sparseListMessage,
+} from './messages.js';
 import type { BackupRequest, RepositoryError } from './restic.js';
 
 export class BackupOutput {
@@ -9,6 +16,8 @@ export class BackupOutput {
   summary: ResticSummary | undefined;
   /** Only for a shared snapshot. */
   partTags: readonly string[] = [];
+  /** The snapshot has the list of sparse files, which is no file of the user. */
+  hasSparseList = false;
   readonly #request: Pick<BackupRequest, 'identity' | 'onProgress'>;
   #expectedFiles = 0;
   #firstUnread: UnreadFile | undefined;
@@ -24,6 +33,7 @@ export class BackupOutput {
     if (status)
       this.#request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
     this.#expectedFiles = scanMessage.safeParse(message).data?.files ?? this.#expectedFiles;
+    this.hasSparseList ||= sparseListMessage.safeParse(message).success;
     this.partTags = partsMessage.safeParse(message).data?.tags ?? this.partTags;
     this.summary ??= backupSummary.safeParse(message).data;
   };

@@ -188,12 +188,14 @@ export class JobRestic implements Restic {
 
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
     const { identity } = request;
-    const summary = await this.#save(ctx, repository, backupCommand(request), new BackupOutput(request));
+    const output = new BackupOutput(request);
+    const summary = await this.#save(ctx, repository, backupCommand(request), output);
     return {
       ...identity,
       id: summary.snapshot_id,
       time: identity.takenAt ?? summary.backup_start,
       ...sizesOf(summary),
+      fileCount: summary.total_files_processed - (output.hasSparseList ? 1 : 0),
     };
   }
 

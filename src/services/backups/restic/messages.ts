@@ -17,8 +17,11 @@ const totals = z.object({
 /** The answer to `cat config`. */
 export const configMessage = z.object({ id });
 
-/** The first line of the backup of a volume: how many files it must save (backup-files.ts). */
+/** Precedes the output of the backup of a volume: how many files it must save (backup-files.ts). */
 export const scanMessage = z.object({ message_type: z.literal('scan'), files: z.int() });
+
+/** Comes before that line if one of these files is the list of sparse ones. */
+export const sparseListMessage = z.object({ message_type: z.literal('sparse-list') });
 
 /** The first line of a shared snapshot: the tags of its parts, with their numbers (backup-files.ts). */
 export const partsMessage = z.object({ message_type: z.literal('parts'), tags: z.array(z.string()) });

@@ -39,7 +39,9 @@ it('counts regular files as restic does, and lists the first link of each sparse
   fs.symlinkSync('disks', at('data/soft'));
   fs.writeFileSync(at('data/zeros'), Buffer.alloc(MIB));
   // The description and the list count too.
-  expect(scan()).toBe('{"message_type":"scan","files":5}\nbackup --tag=sparse-list --tag=files=5\n');
+  expect(scan()).toBe(
+    '{"message_type":"sparse-list"}\n{"message_type":"scan","files":5}\nbackup --tag=sparse-list --tag=files=5\n',
+  );
   expect(parseSparseFiles(fs.readFileSync(at('list'), 'utf8'))).toMatchObject([
     { sizeBytes: 4 * MIB + 1, hexPath: hexOf('/disks/vm') },
   ]);
