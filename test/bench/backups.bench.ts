@@ -6,7 +6,7 @@ import { LONG_WAIT_MS } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
 
-const ROUNDS = sized(3, 1);
+const ROUNDS = sized(7, 1);
 let host: LabHost;
 let repository: LocalRepository;
 

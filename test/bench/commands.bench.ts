@@ -165,9 +165,11 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     for (const words of ['status', 'doctor'] as const)
       await time(words, `docker openebs ${words} || [ $? = 1 ]`, listing, ROUNDS);
     await time('snapshot ls', `docker openebs snapshot ls -p ${size}`, listing, ROUNDS);
-    updateMs = await plainMs('docker compose up -d --force-recreate');
-    // The plugin finishes the snapshot of that update.
-    await sleep(10_000);
+    // The plugin finishes the snapshot of each update in the background.
+    const settle = () => sleep(10_000);
+    const update = () => project.run('docker compose up -d --force-recreate');
+    updateMs = (await measure(update, sized(3, 1), settle)).ms;
+    await settle();
     const rollback = `docker openebs snapshot rollback -p ${size}`;
     await time('plan of a rollback', `${rollback} --dry-run`, listing, ROUNDS);
     const recreating = goalOf('compose up', updateMs, 2, 2);
