@@ -28,6 +28,8 @@ const LISTS = [
   'backup repo ls',
 ] as const;
 const ROUNDS = sized(5, 1);
+/** A regular task of the plugin can last as long as several of these. */
+const LIST_ROUNDS = sized(15, 1);
 const TEST = { timeout: 1_800_000 };
 let host: LabHost;
 let repository: LocalRepository;
@@ -151,7 +153,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
   test('undo, and the lists', TEST, async () => {
     // The plugin checks the new volumes and containers once more.
     await sleep(sized(20_000, 0));
-    const psMs = await plainMs('docker compose ps', ROUNDS);
+    const psMs = await plainMs('docker compose ps', LIST_ROUNDS);
     listing = goalOf('compose ps', psMs, 2);
     await time(
       'snapshot create',
@@ -159,19 +161,19 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
       goalOf('compose ps', psMs, 2, 1),
       ROUNDS,
     );
-    for (const words of LISTS) await time(words, `docker openebs ${words}`, listing, ROUNDS);
-    await time('volume inspect', `docker openebs volume inspect ${size}_db`, listing, ROUNDS);
+    for (const words of LISTS) await time(words, `docker openebs ${words}`, listing, LIST_ROUNDS);
+    await time('volume inspect', `docker openebs volume inspect ${size}_db`, listing, LIST_ROUNDS);
     // They exit with 1, because the project has no backup yet.
     for (const words of ['status', 'doctor'] as const)
-      await time(words, `docker openebs ${words} || [ $? = 1 ]`, listing, ROUNDS);
-    await time('snapshot ls', `docker openebs snapshot ls -p ${size}`, listing, ROUNDS);
+      await time(words, `docker openebs ${words} || [ $? = 1 ]`, listing, LIST_ROUNDS);
+    await time('snapshot ls', `docker openebs snapshot ls -p ${size}`, listing, LIST_ROUNDS);
     // The plugin finishes the snapshot of each update in the background.
     const settle = () => sleep(10_000);
     const update = () => project.run('docker compose up -d --force-recreate');
     updateMs = (await measure(update, sized(3, 1), settle)).ms;
     await settle();
     const rollback = `docker openebs snapshot rollback -p ${size}`;
-    await time('plan of a rollback', `${rollback} --dry-run`, listing, ROUNDS);
+    await time('plan of a rollback', `${rollback} --dry-run`, listing, LIST_ROUNDS);
     const recreating = goalOf('compose up', updateMs, 2, 2);
     await time('rollback', `${rollback} --yes`, recreating);
     await project.run(`docker openebs snapshot create -p ${size} --yes good`);
@@ -225,9 +227,9 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
       `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?${query}'`;
     // Without a change of the records, it answers a repeated call from memory.
     const change = () => project.run(`docker openebs host label ${host.name} round=$(date +%s%N)`);
-    await time('dashboard, overview', get('overview'), listing, ROUNDS, change);
+    await time('dashboard, overview', get('overview'), listing, LIST_ROUNDS, change);
     for (const call of ['snapshots', 'project-cost', 'project-backup-cost', 'events'] as const)
-      await time(`dashboard, ${call}`, get(call), listing, ROUNDS);
+      await time(`dashboard, ${call}`, get(call), listing, LIST_ROUNDS);
     for (const call of ['services', 'io', 'cost', 'backup-schedules'] as const)
       await time(`dashboard, ${call}`, get(call, `volume=${size}_db`), listing);
     for (const call of ['backups', 'backup-runs', 'repositories'] as const)
