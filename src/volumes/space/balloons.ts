@@ -12,12 +12,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
-import {
-  GROWTH_UNIT_BYTES,
-  isNearlyFull,
-  type PoolDisk,
-  reserveOf,
-} from '../../dataplane/pools/pool-space.js';
+import { isNearlyFull, type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
@@ -331,23 +326,10 @@ export class Balloons {
         (await this.#haveWritersChanged(disk.id, disk.pool))
       )
         await this.#rebalance(ctx, disk.pool);
-      this.#announcePending(ctx, disk);
+      if (runsLow(disk)) this.#disks.announcePending(ctx, disk.pool, this.pendingBytesOn(disk.id));
       return this.#pauseAfter(disk);
     });
     return Math.min(MAX_PAUSE_MS, ...(await Promise.all(pauses)));
-  }
-
-  /** A growing image takes that space for free, so it would stop growing while its volumes get no more. */
-  #announcePending(ctx: Ctx, disk: PoolDisk & { readonly pool: string }): void {
-    const { id, pool } = disk;
-    const bytes = this.pendingBytesOn(id);
-    if (!runsLow(disk) || bytes < GROWTH_UNIT_BYTES) return;
-    this.#deps.pools
-      .of(pool)
-      .makeRoom(ctx, bytes)
-      .catch((err: unknown) => {
-        ctx.log.debug({ pool, err }, 'the image of the pool grows later');
-      });
   }
 
   #isPlanned(disk: PoolDisk, hasChanged: boolean): boolean {

@@ -1,7 +1,8 @@
 /** Measures the disks of this host and the volumes on them, for balloons.ts. */
+import type { Ctx } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
 import type { RecountScope } from '../../dataplane/pools/claims.js';
-import { type PoolDisk, withoutGrowth } from '../../dataplane/pools/pool-space.js';
+import { GROWTH_UNIT_BYTES, type PoolDisk, withoutGrowth } from '../../dataplane/pools/pool-space.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
@@ -89,6 +90,20 @@ export class DiskMeasurements {
       if (found?.id === diskId) sharing.add(other);
     }
     return sharing;
+  }
+
+  /**
+   * Tells a growing pool what its volumes have used but not written. It counts that space as free, so it
+   * would stop growing while they get no more.
+   */
+  announcePending(ctx: Ctx, pool: string, bytes: number): void {
+    if (bytes < GROWTH_UNIT_BYTES) return;
+    this.#deps.pools
+      .of(pool)
+      .makeRoom(ctx, bytes)
+      .catch((err: unknown) => {
+        ctx.log.debug({ pool, err }, 'the image of the pool grows later');
+      });
   }
 
   /** Counts the claims of the pool, and of the others on its disk. */
