@@ -51,6 +51,7 @@ function startHost(incarnation: number, recovery = 'first', cluster = 'ours') {
   const access = new CephIncarnations(
     { ...ctx, signal: life.signal },
     { ceph: { find: () => CEPH_POOL, run }, records, liveness },
+    // The cast: the tests call only `fence`.
   ).guard({ fence: () => Promise.resolve(state.fences++) } as unknown as Required<Access>);
   return {
     state,

@@ -78,6 +78,7 @@ describe('a measurement', () => {
 
   async function measure(directory: string, places: Place[] = [], host = hostAt(top), saved: string[] = []) {
     const files = [{ path: `${directory}/compose.yaml`, copy: {} }];
+    // The cast: only these fields are read.
     const deployment = { source: { directory }, files } as unknown as Deployment;
     const scans = new Map<string, Scan>();
     const state = await measureOwnDirectories(
