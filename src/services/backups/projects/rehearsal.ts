@@ -22,7 +22,7 @@ import { furtherRepositoriesOf } from '../backup-plan.js';
 import type { Repository } from '../restic/restic.js';
 import { failureOf } from '../summary.js';
 import type { BackupDeps } from '../deps.js';
-import { bytesOf, restoreEntries, withRoomFor } from './restored-entries.js';
+import { restoreEntries, withRoomFor } from './restored-entries.js';
 import { removeFormerParts } from './former-parts.js';
 import {
   digestOf,
@@ -172,7 +172,8 @@ export class Rehearsals {
       try {
         const checked = await deps.copies.createAndCheck(guarded, copy, originOf(plan, { pool, restore }));
         const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
-        const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytesOf(plan.restored))}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
+        const bytes = plan.restored.reduce((sum, { backup }) => sum + backup.sizeBytes, 0);
+        const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
         await operation.saveCheckpoint(guarded, {
           seconds,
           skipped: checked.leftOut.map(({ service }) => service).slice(0, MAX_SKIPPED),

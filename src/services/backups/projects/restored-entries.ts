@@ -14,6 +14,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import { directoryItem, restoredPathOf } from '../../copies/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
+import { estimateBytes } from '../needed-space.js';
 import { type Repository, twiceIfDamaged } from '../restic/restic.js';
 
 /** The data of a place that has a backup of its own. */
@@ -39,28 +40,29 @@ export interface RestoreEntriesRequest extends Target {
   readonly operation: Pick<RunningOperation<unknown>, 'reportProgress'>;
 }
 
-const BLOCK_BYTES = 4096;
 /** ext4 has one inode for this much space, so tiny files use those up first. */
 const BYTES_PER_INODE = 16_384;
 const RULE = 'it takes at most half of it. Make room. A rehearsal can also use another --pool';
-
-/** An estimate of the space that the entries take. */
-export function bytesOf(entries: readonly RestoredEntry[]): number {
-  return entries.reduce((sum, { backup }) => sum + backup.sizeBytes + backup.fileCount * BLOCK_BYTES, 0);
-}
 
 /**
  * Runs `work`, which restores the entries, and aborts it when half of the pool's free space is gone.
  * @throws `no_space`
  */
-export function withRoomFor(
+export async function withRoomFor(
   ctx: Ctx,
-  { node, pools, records }: BackupDeps,
+  deps: BackupDeps,
   { entries, pool }: Pick<RestoreEntriesRequest, 'entries' | 'pool'>,
   work: (ctx: Ctx) => Promise<void>,
 ): Promise<void> {
-  const files = entries.reduce((sum, { backup }) => sum + backup.fileCount, 0);
-  const bytes = Math.max(bytesOf(entries), files * BYTES_PER_INODE);
+  const { node, pools, records } = deps;
+  let [estimate, files] = [0, 0];
+  for (const { backup } of entries) {
+    const volume = backup.type === 'volume' ? records.readableVolume(backup.name) : null;
+    // A lost disk is a reason to copy a backup, and must not prevent it.
+    estimate += await estimateBytes(deps, volume, backup).catch(() => backup.sizeBytes);
+    files += backup.fileCount;
+  }
+  const bytes = Math.max(estimate, files * BYTES_PER_INODE);
   return takingHalfOfPool(
     ctx,
     { pool: pools.of(pool), host: records.nodeName(node), bytes, rule: RULE },

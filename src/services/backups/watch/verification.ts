@@ -19,9 +19,10 @@ import { mayAbandonLater, type Population } from '../../../operations/populating
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf, volumePlanOf } from '../backup-plan.js';
 import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
-import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
+import { activeReplica, storingNode } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
 import { type Backup, backupShape, needsUnknownFileSystem } from '../format.js';
+import { estimateBytes } from '../needed-space.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repository } from '../restic/restic.js';
 import { readVolumeDescription } from '../restore/descriptions.js';
@@ -50,7 +51,6 @@ const TEMPORARY_OPTIONS = { provision: 'thin', backup: 'none', snapshots: 'none'
 /** Placeholder options for choosing the host, which happens before the size of the backup is known. */
 const NOMINAL_OPTIONS = { size: '16M', fs: 'ext4', provision: 'thin' };
 /** What a file takes beyond its size, roughly. */
-const BLOCK_BYTES = 4096;
 
 const parametersShape = z.object({
   volume: z.object({ name: z.string(), id: z.string() }),
@@ -174,7 +174,7 @@ export class Verifications {
     const repository = await repositories.get(ctx, verification.parameters.repository);
     const backup = lastBackupOf(volume, repository, await restic.list(ctx, repository));
     const options = { ...(await this.#readOptions(ctx, repository, backup)), ...TEMPORARY_OPTIONS, pool };
-    const bytes = await this.#estimateBytes(volume, backup);
+    const bytes = await estimateBytes(this.#deps, volume, backup);
     const need = { pool: pools.of(pool), host: records.nodeName(node), bytes };
     await withinHalfOfPool(ctx, need, async (guarded) => {
       await populator.create(guarded, population, { options });
@@ -198,16 +198,6 @@ export class Verifications {
     const data = await readVolumeDescription(ctx, { restic: this.#deps.restic, repository, backup });
     const isKept = (name: string) => KEPT_OPTIONS.includes(name) && !needsUnknownFileSystem(data, name);
     return Object.fromEntries(Object.entries(data.options).filter(([name]) => isKept(name)));
-  }
-
-  /** The size of a backup includes holes, so the allocated size of the volume may be the better estimate. */
-  async #estimateBytes(volume: VolumeRecord, { sizeBytes, fileCount }: Backup): Promise<number> {
-    const { node, pools } = this.#deps;
-    const replica = replicaOf(volume);
-    const allocatedBytes = isReachableFrom(volume, node)
-      ? await pools.of(replica.pool).allocatedBytes(replica)
-      : null;
-    return Math.min(sizeBytes + fileCount * BLOCK_BYTES, allocatedBytes ?? replica.sizeBytes);
   }
 
   async #finish(ctx: Ctx, verification: Verification): Promise<void> {

@@ -49,3 +49,12 @@ it('restores into a directory of the pool, which goes with the copy', async () =
   await cluster.openebs('project rm old');
   expect([...files.keys()]).toEqual(before);
 });
+
+it('needs no room for the holes of a volume', async () => {
+  const { cluster } = await start();
+  fakeCompose();
+  for (const { backup } of cluster.restic.stored)
+    if (backup.type === 'volume') Object.assign(backup, { sizeBytes: 2 ** 50 });
+  await cluster.openebs('project clone shop --as old --repo main');
+  expect([...cluster.restic.directories.keys()].filter((one) => one.includes('/copy-'))).toHaveLength(1);
+});
