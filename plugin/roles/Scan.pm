@@ -5,19 +5,20 @@ use warnings;
 use Fcntl qw(O_NONBLOCK O_RDONLY);
 
 my $SQLITE_HEADER = "SQLite format 3\0";
+my $MIN_HOLE_BYTES = 64 * 2**20;
 my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
 
-# Prints one line for each path: its type, its bytes, its files, whether it is mounted, and in hexadecimal the first file whose name
-# matches $database, unless its path matches $foreign.
+# Prints one line for each path: its type, its bytes, its files, the bytes in its holes, whether it is mounted, and in hexadecimal the
+# first file whose name matches $database. A file whose path matches $foreign counts neither for the holes nor as a database.
 sub scan_all {
     my ($max_files, $database, $foreign, @paths) = @_;
     my @mounts = read_mounts();
     for my $path (@paths) {
         my $type = -d $path ? 'directory' : -f _ ? 'file' : 'special';
-        my ($bytes, $files, $found) = walk($path, $max_files, qr/$database/, qr/$foreign/s);
+        my ($bytes, $files, $hole_bytes, $found) = walk($path, $max_files, qr/$database/, qr/$foreign/s);
         $found = $path =~ s{.*/}{}sr if $type eq 'file' && is_sqlite($path);
         my $is_mounted = grep { is_mounted($path, $_) } @mounts;
-        print join(' ', $type, $bytes, $files, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
+        print join(' ', $type, $bytes, $files, $hole_bytes, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
     }
     return;
 }
@@ -55,10 +56,12 @@ sub is_mounted {
 sub walk {
     my ($top, $max_files, $database, $foreign) = @_;
     my @pending = ($top);
-    my ($bytes, $files, $found) = (0, 0, '');
+    my ($bytes, $files, $hole_bytes, $found) = (0, 0, 0, '');
     while ($files < $max_files && defined(my $path = shift @pending)) {
         my $blocks = (lstat $path)[12] // next;
         $bytes += $blocks * 512;
+        my $unallocated = (-s _ || 0) - $blocks * 512;
+        $hole_bytes += $unallocated if $unallocated >= $MIN_HOLE_BYTES && $path !~ $foreign;
         if (-d _) {
             opendir my $handle, $path or next;
             while (@pending < $max_files && defined(my $name = readdir $handle)) {
@@ -69,7 +72,7 @@ sub walk {
         }
         $files++ if $path ne $top;
     }
-    return ($bytes, $files, $found);
+    return ($bytes, $files, $hole_bytes, $found);
 }
 
 1;

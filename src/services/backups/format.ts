@@ -16,6 +16,7 @@
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
  *   has the password can add one, so it never keeps a user from a backup.
  * - The backup of a volume has lost its files if it is far smaller than its tag `former-bytes=N` says.
+ * - The tag `holes=N` says about how many bytes of a directory were holes of sparse files.
  * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
  * - The tag `recovered=CLUSTER/N` says how often the cluster that has made a backup was recovered.
  * - `setup` in a description has the other repositories and the notifications, with their secrets.
@@ -202,6 +203,8 @@ export const identityShape = z.object({
   moreEmptied: z.array(tagValue).max(MAX_EMPTIED_TAGS).optional(),
   /** Only for a volume without the files of a project: the size of its last backup that has its files. */
   formerBytes: z.int().optional(),
+  /** Only for a directory with a snapshot of its own: what the scan before its backup has found in holes. */
+  holeBytes: z.int().optional(),
   /** Only for the files of a project: it has several repositories, which get their backups side by side. */
   isOneOfSeveral: z.literal(true).optional(),
   /** Only after a recovery of its cluster (making/recoveries.ts). */
@@ -325,6 +328,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
     'rolled-back': identity.rolledBack,
     emptied: identity.emptied,
     'former-bytes': identity.formerBytes,
+    holes: identity.holeBytes,
     recovered: recovered && `${recovered.cluster}/${String(recovered.incarnation)}`,
   };
   const tags = Object.entries(values).flatMap(([key, value]) =>
@@ -350,6 +354,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   const health = healthShape.safeParse(valueOf('health')).data;
   const rolledBack = valueOf('rolled-back');
   const formerBytes = z.int().safeParse(Number(valueOf('former-bytes'))).data;
+  const holeBytes = z.int().safeParse(Number(valueOf('holes'))).data;
   const [cluster, incarnation] = valueOf('recovered')?.split('/') ?? [];
   const recovered = recoveredShape.safeParse({ cluster, incarnation: Number(incarnation) }).data;
   const [emptied, ...moreEmptied] = tags.flatMap((tag) => /^emptied=(.*)/.exec(tag)?.[1] ?? []);
@@ -372,6 +377,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(rolledBack && { rolledBack }),
     ...(emptied && { emptied }),
     ...(formerBytes !== undefined && { formerBytes }),
+    ...(holeBytes !== undefined && { holeBytes }),
     ...(moreEmptied.length > 0 && { moreEmptied }),
     ...(recovered && { recovered }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),

@@ -7,19 +7,20 @@ import type { Backup } from './format.js';
 const BLOCK_BYTES = 4096;
 
 /**
- * The size of a backup includes holes, so the allocated size of its volume may be the better estimate.
+ * The size of a backup includes holes. That of a directory says how many bytes these are, and for a volume
+ * the allocated size may be the better estimate.
  * @param volume null for the backup of a directory, or if the volume is gone
  */
 export async function estimateBytes(
   { node, pools }: Pick<BackupDeps, 'node' | 'pools'>,
   volume: VolumeRecord | null,
-  { sizeBytes, fileCount }: Backup,
+  { sizeBytes, fileCount, holeBytes = 0 }: Backup,
 ): Promise<number> {
-  const withHoles = sizeBytes + fileCount * BLOCK_BYTES;
-  if (volume === null) return withHoles;
+  const filesBytes = Math.max(0, sizeBytes - holeBytes) + fileCount * BLOCK_BYTES;
+  if (volume === null) return filesBytes;
   const replica = replicaOf(volume);
   const allocatedBytes = isReachableFrom(volume, node)
     ? await pools.of(replica.pool).allocatedBytes(replica)
     : null;
-  return Math.min(withHoles, allocatedBytes ?? replica.sizeBytes);
+  return Math.min(filesBytes, allocatedBytes ?? replica.sizeBytes);
 }

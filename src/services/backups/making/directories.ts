@@ -94,10 +94,13 @@ export function directoryOpener(deps: BackupDeps, upload: DirectoryUpload): Open
   return (ctx, use) => withPart(ctx, deps, upload, (part) => use(ctx, part));
 }
 
-/** True if the start of restic would take longer than reading the place. */
+/**
+ * True if the start of restic would take longer than reading the place. Holes count, because restic reads all
+ * parts of a shared snapshot again when one is added.
+ */
 export function mayShareSnapshot({ scans }: Project, { source }: DirectoryPlace): boolean {
-  const { bytes = Infinity, files = Infinity } = scans.get(source) ?? {};
-  return bytes <= MAX_SHARING_BYTES && files <= MAX_SHARING_FILES;
+  const { bytes = Infinity, files = Infinity, holeBytes = 0 } = scans.get(source) ?? {};
+  return bytes + holeBytes <= MAX_SHARING_BYTES && files <= MAX_SHARING_FILES;
 }
 
 async function withPart<Result>(

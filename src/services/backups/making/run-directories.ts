@@ -83,7 +83,16 @@ async function uploadGroup(
     const openers = group.map((place) => {
       const own = { type: 'directory', name: place.backup, ...positionOf?.(place.backup) } as const;
       const identity = { ...common, ...own, project: description.name, health, ...recoveryMarkOf(run.deps) };
-      return directoryOpener(run.deps, { identity, place, project, places, findOwnPaths });
+      const holeBytes = project.scans.get(place.source)?.holeBytes ?? 0;
+      // The parts of a shared snapshot have their tags in common.
+      const holes = group.length === 1 && holeBytes > 0 && { holeBytes };
+      return directoryOpener(run.deps, {
+        identity: { ...identity, ...holes },
+        place,
+        project,
+        places,
+        findOwnPaths,
+      });
     });
     const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress);
     await run.openUpload.end();

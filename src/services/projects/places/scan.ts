@@ -21,6 +21,8 @@ export interface Scan {
   /** What its files occupy, and their number. The scan ends at `MAX_FILES`. */
   readonly bytes: number;
   readonly files: number;
+  /** What the large sparse files among these have in holes. */
+  readonly holeBytes?: number;
   /** It is the root of a file system, has one below it, or is on a network share. */
   readonly isMounted: boolean;
   /** The relative path of a file that only a database has. */
@@ -124,11 +126,12 @@ function nameOf({ source }: Place): string {
 }
 
 function parseScan(line: string): Scan {
-  const [type, bytes, files, isMounted, hexName = ''] = line.split(' ');
+  const [type, bytes, files, holeBytes, isMounted, hexName = ''] = line.split(' ');
   return {
     type: type === 'directory' || type === 'file' ? type : 'special',
     bytes: Number(bytes),
     files: Number(files),
+    holeBytes: Number(holeBytes),
     isMounted: isMounted === '1',
     database: hexName === '' ? undefined : plain(Buffer.from(hexName, 'hex').toString()).slice(0, 200),
   };

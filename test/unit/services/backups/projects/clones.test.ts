@@ -1,8 +1,10 @@
 /** `project clone --at` of a backup, with whole plugins in memory. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { composeUp, protectShop } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
 import { fakeCompose } from '../../../../fakes/services/copies/copy-plugins.js';
+
+const NO_ROOM = 'too little free space for a temporary copy';
 
 async function start(): Promise<{ cluster: BackupPlugins; id: string }> {
   const cluster = await BackupPlugins.start();
@@ -57,4 +59,29 @@ it('needs no room for the holes of a volume', async () => {
     if (backup.type === 'volume') Object.assign(backup, { sizeBytes: 2 ** 50 });
   await cluster.openebs('project clone shop --as old --repo main');
   expect([...cluster.restic.directories.keys()].filter((one) => one.includes('/copy-'))).toHaveLength(1);
+});
+
+it('estimates by the backup alone if the disk of a volume is lost', async () => {
+  const { cluster } = await start();
+  fakeCompose();
+  vi.spyOn(cluster.hosts.one.plane.pool, 'allocatedBytes').mockRejectedValue(new Error('input/output error'));
+  await cluster.openebs('project clone shop --as old --repo main');
+  for (const { backup } of cluster.restic.stored)
+    if (backup.type === 'volume') Object.assign(backup, { sizeBytes: 2 ** 50 });
+  await expect(cluster.openebs('project clone shop --as large --repo main')).rejects.toThrow(NO_ROOM);
+});
+
+it('needs no room for the holes of a directory', async () => {
+  const { cluster } = await start();
+  fakeCompose();
+  await composeUp(cluster, { mounts: ['db:/data', '/srv/images:/images'] });
+  const cloneWith = async (holeBytes: number) => {
+    cluster.scans.set('/srv/images', { database: 'PG_VERSION', holeBytes });
+    await cluster.openebs('backup create --project shop --yes');
+    for (const { backup } of cluster.restic.stored)
+      if (backup.type === 'directory') Object.assign(backup, { sizeBytes: 2 ** 50 });
+    await cluster.openebs('project clone shop --as old --repo main');
+  };
+  await expect(cloneWith(0)).rejects.toThrow(NO_ROOM);
+  await cloneWith(2 ** 50);
 });

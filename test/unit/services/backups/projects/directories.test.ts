@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
-import { identityOf, tagsOf } from '../../../../../src/services/backups/format.js';
+import { identityOf, resticHostOf, tagsOf } from '../../../../../src/services/backups/format.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { WorkQueue } from '../../../../../src/lib/work-queue.js';
@@ -620,6 +620,15 @@ const daysOfSettings = ({ restic }: BackupCluster) =>
       ({ backup: { name, time } }) => /^shop_([abc])-/.exec(name)?.[1]?.concat(time.slice(8, 10)) ?? [],
     )
     .join(' ');
+
+it('gives a directory with large holes its own snapshot, whose tags say how large they are', async () => {
+  const cluster = await startWithSettings();
+  cluster.scans.set(LIBRARY, { bytes: 4096, holeBytes: 2 ** 30 });
+  cluster.scans.set('/srv/shop/a', { holeBytes: 2 ** 27 });
+  await checkOn(cluster, '2026-03-01');
+  const listed = cluster.restic.stored.map(({ backup }) => identityOf(resticHostOf(backup), tagsOf(backup)));
+  expect(listed.flatMap((one) => one?.holeBytes ?? [])).toEqual([2 ** 30]);
+});
 
 it('saves small directories with one start of restic, and removes them only together', async () => {
   const cluster = await startWithSettings();

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Job } from '../../../../../src/dataplane/jobs/jobs.js';
 import type { Place } from '../../../../../src/services/projects/model/place.js';
-import { createScanner } from '../../../../../src/services/projects/places/scan.js';
+import { createScanner, type Scan } from '../../../../../src/services/projects/places/scan.js';
 import { FakeDisk } from '../../../../fakes/user-disk.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
@@ -18,25 +18,36 @@ const FOREIGN = [
   'a.before-restore-1/list.db',
 ];
 
+/** @param sizes of files without data, by their paths in the directory */
+async function scanOf(sizes: Record<string, number>): Promise<Scan | undefined> {
+  const root = fs.mkdtempSync(join(tmpdir(), 'scan-'));
+  onTestFinished(() => {
+    fs.rmSync(root, { recursive: true });
+  });
+  for (const [name, bytes] of Object.entries(sizes)) {
+    const file = join(root, 'places/0/stacks', name);
+    fs.mkdirSync(dirname(file), { recursive: true });
+    fs.writeFileSync(file, '');
+    fs.truncateSync(file, bytes);
+  }
+  const run = (_ctx: unknown, { command, onLine }: Job) => {
+    const words = command.slice(1).map((word) => word.replaceAll('/places/', `${root}/places/`));
+    onLine?.(execFileSync('perl', ['-Iplugin/roles', ...words], { encoding: 'utf8' }).trimEnd());
+    return Promise.resolve({ code: 0, errors: [] });
+  };
+  const scan = createScanner({ run }, new FakeDisk(), () => [`/opt/stacks/${VOLUME}`]);
+  return (await scan(ctx, [stub<Place>({ kind: 'directory', source: '/opt/stacks' })])).get('/opt/stacks');
+}
+
 it.each([[undefined], [`${VOLUME}2/own.db`], ['deeper/than/the/others/own.db']])(
   'takes no database in a mounted volume or in a leftover for that of a directory, but finds %s',
   async (own) => {
-    const root = fs.mkdtempSync(join(tmpdir(), 'scan-'));
-    onTestFinished(() => {
-      fs.rmSync(root, { recursive: true });
-    });
-    for (const name of [...FOREIGN, own ?? 'note']) {
-      const file = join(root, 'places/0/stacks', name);
-      fs.mkdirSync(dirname(file), { recursive: true });
-      fs.writeFileSync(file, '');
-    }
-    const run = (_ctx: unknown, { command, onLine }: Job) => {
-      const words = command.slice(1).map((word) => word.replaceAll('/places/', `${root}/places/`));
-      onLine?.(execFileSync('perl', ['-Iplugin/roles', ...words], { encoding: 'utf8' }).trimEnd());
-      return Promise.resolve({ code: 0, errors: [] });
-    };
-    const scan = createScanner({ run }, new FakeDisk(), () => [`/opt/stacks/${VOLUME}`]);
-    const scans = await scan(ctx, [stub<Place>({ kind: 'directory', source: '/opt/stacks' })]);
-    expect(scans.get('/opt/stacks')).toMatchObject({ type: 'directory', database: own });
+    const scan = await scanOf(Object.fromEntries([...FOREIGN, own ?? 'note'].map((name) => [name, 0])));
+    expect(scan).toMatchObject({ type: 'directory', database: own });
   },
 );
+
+it('sums up the holes of the files that the backup of the directory has', async () => {
+  const sizes = Object.fromEntries([...FOREIGN, 'disk', 'more/disk'].map((name) => [name, 2 ** 30]));
+  expect(await scanOf(sizes)).toMatchObject({ holeBytes: 2 ** 31, isMounted: false });
+});
