@@ -1,15 +1,19 @@
 # Runs in the job of restic, and adds what restic lacks (src/services/backups/restic/backup-files.ts).
 #
 # A list of sparse files has one line for each: the bytes in its holes, its size, and its path in hexadecimal.
+# The line "long" follows that of a file whose holes are so long that restic restores nearly all of them.
 package BackupFiles;
 use strict;
 use warnings;
-use Fcntl qw(O_CREAT O_EXCL O_WRONLY SEEK_SET);
+use Fcntl qw(O_CREAT O_EXCL O_NOFOLLOW O_NONBLOCK O_RDONLY O_WRONLY SEEK_SET);
 
 my $MIN_HOLE_BYTES = 8192;
+my $LONG_HOLE_BYTES = 64 * 2**20;
 my $MAX_LIST_BYTES = 16 * 2**20;
 my $CHUNK_BYTES = 2**20;
+my $EMPTY_CHUNK = "\0" x $CHUNK_BYTES;
 my $MAX_BLOCK_BYTES = 4096;
+my ($SEEK_DATA, $SEEK_HOLE) = (3, 4);
 
 # Lists the sparse files below $directory in the file $list, and starts restic with a tag that says how many files it must save.
 sub scan {
@@ -121,21 +125,37 @@ sub walk {
             my $hole_bytes = $size - $blocks * 512;
             next if $hole_bytes < $MIN_HOLE_BYTES || $is_listed{$inode}++ || length $lines > $MAX_LIST_BYTES;
             $lines .= "$hole_bytes $size " . unpack('H*', substr $path, length $top) . "\n";
+            $lines .= "long\n" if has_long_holes($path, $size, $hole_bytes);
         }
     }
     return ($files, $lines, $bytes);
 }
 
+# True if the holes are long on average. restic fills at most 1 MiB of each.
+sub has_long_holes {
+    my ($path, $size, $hole_bytes) = @_;
+    my $max_holes = int $hole_bytes / $LONG_HOLE_BYTES or return 0;
+    sysopen my $handle, $path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK or return 0;
+    my $offset = 0;
+    for my $holes (0 .. $max_holes) {
+        $offset = sysseek $handle, $offset, $SEEK_HOLE or return 0;
+        return $holes > 0 if $offset >= $size;
+        $offset = sysseek $handle, 0 + $offset, $SEEK_DATA or return $holes < $max_holes;
+    }
+    return 0;
+}
+
 # Writes the files in $list below $directory, with a hole for each block of zeros. @dump prints a file if it gets $source and its path.
-# A file that fails is left to `restic restore`, which reports why.
+# A file that fails is left to `restic restore`, which reports why. So is one whose line ends with "long": this only removes what is at
+# its path, because restic makes no holes in an existing file.
 sub write_sparse {
     my ($directory, $list, $source, @dump) = @_;
     open my $handle, '<', $list or die "cannot read $list: $!\n";
-    my @files = map { +{ size => $_->[1], path => pack('H*', $_->[2]) } } map { [split] } readline $handle;
+    my @files = map { +{ size => $_->[1], path => pack('H*', $_->[2]), is_long => $_->[3] } } map { [split] } readline $handle;
     @files = grep { make_parents($directory, $_->{path}) } @files;
     # An earlier attempt may have filled the volume with them.
     unlink map { $directory . $_->{path} } @files;
-    for my $file (@files) {
+    for my $file (grep { !$_->{is_long} } @files) {
         my $target = $directory . $file->{path};
         sysopen my $output, $target, O_WRONLY | O_CREAT | O_EXCL, oct 600 or next;
         open my $input, '-|', @dump, $source . $file->{path} or die "cannot run restic: $!\n";
@@ -181,6 +201,7 @@ sub copy_blocks {
 # Returns the start and the end of each row of blocks that are not all zeros.
 sub runs_of_data {
     my ($chunk, $block_bytes) = @_;
+    return if $chunk eq $EMPTY_CHUNK;
     my @runs;
     my $start = 0;
     for my $block (unpack "(a$block_bytes)*", $chunk) {

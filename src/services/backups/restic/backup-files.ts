@@ -5,7 +5,7 @@
  *   the job counts the files first, and a tag has that number.
  * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the
  *   job lists the sparse files, and a restore writes these itself. restic then finds their content in place,
- *   and sets only their owners and attributes.
+ *   and sets only their owners and attributes. That reads all holes, so a file with long ones is left to restic.
  * - restic counts only the files of a whole snapshot. So the job counts those of each part of a shared one.
  */
 import { DATA_PATH, SPARSE_LIST_FILE } from '../format.js';
@@ -17,6 +17,8 @@ export interface SparseFile {
   readonly sizeBytes: number;
   /** The path in the volume, in hexadecimal, because it need not be UTF-8. */
   readonly hexPath: string;
+  /** restic restores nearly all of its holes. False in the lists of earlier versions. */
+  readonly hasLongHoles: boolean;
 }
 
 /** The limit is above the largest list that BackupFiles.pm writes. */
@@ -55,9 +57,9 @@ export function parseSparseFiles(text: string, paths: readonly string[] = ['/'])
   const isChosen = ({ hexPath }: SparseFile) =>
     paths.some((path) => path === '/' || hexPath === hexOf(path) || hexPath.startsWith(hexOf(`${path}/`)));
   return Array.from(
-    text.matchAll(/^(\d{1,15}) (\d{1,15}) ([0-9a-f]+)$/gm),
-    ([, holes, size, hexPath = '']) => {
-      return { holeBytes: Number(holes), sizeBytes: Number(size), hexPath };
+    text.matchAll(/^(\d{1,15}) (\d{1,15}) ([0-9a-f]+)$(\nlong$)?/gm),
+    ([, holes, size, hexPath = '', long]) => {
+      return { holeBytes: Number(holes), sizeBytes: Number(size), hexPath, hasLongHoles: long !== undefined };
     },
   )
     .filter(isChosen)
@@ -65,20 +67,23 @@ export function parseSparseFiles(text: string, paths: readonly string[] = ['/'])
 }
 
 /**
- * Returns the files with the most holes. Each file costs one start of restic, so a restore writes the others
- * sparsely only if it runs out of space.
+ * Returns the files with the most holes. Each one with short holes costs a start of restic, so a restore
+ * writes the others sparsely only if it runs out of space.
  */
 export function withMostHoles(files: readonly SparseFile[]): SparseFile[] {
   return files.filter(({ holeBytes }) => holeBytes >= MANY_HOLE_BYTES).slice(0, MAX_SPARSEST_FILES);
 }
 
-/** Returns the command that writes these files below `source` in a snapshot to `target` in its job. */
+/**
+ * Returns the command that writes these files below `source` in a snapshot to `target` in its job. For a file
+ * with long holes, it only clears the path.
+ */
 export function sparseFilesCommand(
   id: string,
   files: readonly SparseFile[],
   { source, target }: { readonly source: string; readonly target: string },
 ): ResticCommand {
-  const lines = files.map((file) => `${String(file.holeBytes)} ${String(file.sizeBytes)} ${file.hexPath}\n`);
+  const lines = files.map(({ hasLongHoles, hexPath, holeBytes, sizeBytes }) => `${String(holeBytes)} ${String(sizeBytes)} ${hexPath}${hasLongHoles ? ' long' : ''}\n`);
   return {
     wrapper: [...perlCalling('write_sparse'), target, LIST_IN_JOB, source],
     words: ['dump', '--', id],

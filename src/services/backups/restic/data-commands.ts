@@ -101,8 +101,9 @@ export function markCommand(id: string): ResticCommand {
 /**
  * Restores `/data` itself, not only what is in it, so that the volume's root directory gets its owner and
  * mode back.
+ * @param overwrite `if-changed` does not read a file that has the size and the time of its backup
  */
-export function restoreCommand(request: ResticRestoreRequest, { part, snapshotId }: Located): ResticCommand {
+export function restoreCommand(request: ResticRestoreRequest, { part, snapshotId }: Located, overwrite: 'always' | 'if-changed' = 'always'): ResticCommand {
   const { dataDirectory, deletesOthers = false, guards, paths = ['/'], verifies = false } = request;
   if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
   // In a shared snapshot, `/data` is the root and `/NAME` the directory, so that restic writes nothing above.
@@ -110,12 +111,13 @@ export function restoreCommand(request: ResticRestoreRequest, { part, snapshotId
     part === undefined ? [snapshotId, DATA_PATH] : [`${snapshotId}:${DATA_PATH}`, `/${part}`];
   const includes = paths.map((one) => `--include=${pathBelow(top, one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
   const options = [
+    `--overwrite=${overwrite}`,
     `--target=${RESTORE_ROOT}`,
     `--delete=${String(deletesOthers)}`,
     `--verify=${String(verifies)}`,
   ];
   return {
-    words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', source],
+    words: ['restore', '--json', '--sparse', ...options, ...includes, '--', source],
     mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${top}`, isReadOnly: false, ...guards }],
     keepsAttributes: true,
     capabilities: WRITING,

@@ -243,8 +243,11 @@ export class JobRestic implements Restic {
     try {
       return await this.#restoreWith(ctx, repository, request, sparsest);
     } catch (reason) {
-      if (!(reason instanceof NoRoomError) || sparsest.length === sparse.length) throw reason;
-      return this.#restoreWith(ctx, repository, request, sparse);
+      const written = sparsest.filter(({ hasLongHoles }) => !hasLongHoles);
+      if (!(reason instanceof NoRoomError) || written.length === sparse.length) throw reason;
+      // restic also fills a small part of each long hole.
+      const all = sparse.map((file) => ({ ...file, hasLongHoles: false }));
+      return this.#restoreWith(ctx, repository, request, all);
     }
   }
 
@@ -278,19 +281,28 @@ export class JobRestic implements Restic {
         ...command,
         ...sparseFilesCommand(located.snapshotId, sparse, dataPathsOf(located)),
       });
+    const paths = sparse.filter((one) => one.hasLongHoles).map(({ hexPath }) => Buffer.from(hexPath, 'hex').toString());
+    if (!request.verifies || paths.length === 0) return this.#download(ctx, repository, command, request);
+    // restic would read the holes to verify these files. So they come first, and the second run skips them.
+    const first = restoreCommand({ ...request, paths, verifies: false }, located);
+    await this.#download(ctx, repository, { ...first, avoidsCache: true }, request);
+    return this.#download(ctx, repository, restoreCommand(request, located, 'if-changed'), request);
+  }
+
+  async #download(ctx: Ctx, repository: Repository, command: ResticCommand, { onProgress }: ResticRestoreRequest): Promise<RestoreTotals> {
     let restored: RestoreTotals = { fileCount: 0, sizeBytes: 0 };
     const onLine = (line: string) => {
       const { data } = restoreStatus.safeParse(parseJson(line));
       if (!data) return;
       const sizeBytes = data.bytes_restored + data.bytes_skipped;
       restored = { fileCount: data.files_restored + data.files_skipped, sizeBytes };
-      request.onProgress?.(sizeBytes, Math.max(sizeBytes, data.total_bytes));
+      onProgress?.(sizeBytes, Math.max(sizeBytes, data.total_bytes));
     };
     // restic would go on, and download all other files in vain.
     const onErrorLine = (line: string) => {
       if (isFullAt(RESTORE_ROOT, line)) throw new NoRoomError();
     };
-    await commands.run(ctx, repository, { ...command, onLine, onErrorLine });
+    await this.#parts.commands.run(ctx, repository, { ...command, onLine, onErrorLine });
     return restored;
   }
 

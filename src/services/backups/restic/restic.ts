@@ -139,7 +139,10 @@ export interface ResticRestoreRequest {
   readonly paths?: readonly string[] | undefined;
   /** Deletes the files that the backup does not have; with `paths`, only below these. */
   readonly deletesOthers?: boolean | undefined;
-  /** Reads each file again afterwards, and compares it with the checksums in the backup. */
+  /**
+   * Reads each file again afterwards, and compares it with the checksums in the backup. A file with long holes
+   * is compared only during its download. For an empty directory.
+   */
   readonly verifies?: boolean | undefined;
   readonly onProgress?: OnProgress | undefined;
 }

@@ -47,6 +47,21 @@ it('counts regular files as restic does, and lists the first link of each sparse
   ]);
 });
 
+it.each([
+  [true, []],
+  [true, [0]],
+  [true, [0, 100, 200]],
+  [false, [0, 1, 2, 3, 4]],
+  [false, [1, 2, 3, 4, 299]],
+])('lists %s as whether the holes are long in 300 MiB with data at %j', (hasLongHoles, offsetsMib) => {
+  const file = fs.openSync(at('data/disks/vm'), 'w');
+  for (const offset of offsetsMib) fs.writeSync(file, 'x', offset * MIB);
+  fs.ftruncateSync(file, 300 * MIB);
+  fs.closeSync(file);
+  scan();
+  expect(parseSparseFiles(fs.readFileSync(at('list'), 'utf8'))).toMatchObject([{ hasLongHoles }]);
+});
+
 it('counts each volume of a shared snapshot, and gives each its own list', () => {
   fs.mkdirSync(at('data/plain'));
   fs.writeFileSync(at('data/plain/file'), 'abc');

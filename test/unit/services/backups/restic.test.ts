@@ -456,6 +456,18 @@ it('writes large sparse files before restic does, and the small ones too if the 
   ]);
 });
 
+it('writes a file with long holes itself only if the volume is full otherwise', async () => {
+  const line = '500000000 600000000 2f61';
+  scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: `${line}\nlong\n` });
+  scripts['dump'] = () => ({ code: 0 });
+  const full = errorLine('restore', '/data/a', 'write /target/data/a: no space left on device');
+  scripts['restore'] = () => ({ code: 0, errors: jobsOf('restore').length === 1 ? [full] : [] });
+  await restic.restore(ctx, repository, { id: ID, dataDirectory: '/volume', verifies: true });
+  const lists = jobs.flatMap(({ files = [] }) => files.filter(({ path }) => path === '/sparse/list'));
+  expect(lists.map(({ content }) => content)).toEqual([`${line} long\n`, `${line}\n`]);
+  expect(jobs.at(-1)?.command).toEqual(expect.arrayContaining(['--overwrite=always', '--verify=true']));
+});
+
 it('lets each job of a restore check its directory', async () => {
   scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: '5000000 6000000 2f61\n' });
   scripts['dump'] = () => ({ code: 0 });
