@@ -9,6 +9,7 @@
  *                                                              openebs-mounter freeze (see freeze.c)
  *                                                              openebs-mounter grow DIRECTORY ST_DEV BYTES (see grow.h)
  *                                                              openebs-mounter balloon FILE BYTES
+ *                                                              openebs-mounter find-data FILE
  *                                                              openebs-mounter copy|cover ... (see host-mount.c)
  *                                                              openebs-mounter pool ... (see pool.c)
  *                                                              openebs-mounter read ... (see read.c)
@@ -1004,6 +1005,31 @@ static int balloon(const char *name, const char *bytes)
     return FAILED;
 }
 
+/* Prints the start and the end of each range of data. Short holes count as data, which keeps the list short. */
+static int find_data(const char *name)
+{
+    enum { SHORT_HOLE_BYTES = 1 << 20 };
+    const int file = open(name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    off_t start = 0, end = 0;
+    for (off_t next; file >= 0 && (next = lseek(file, end, SEEK_DATA)) >= 0;) {
+        const off_t hole = lseek(file, next, SEEK_HOLE);
+        if (hole < 0)
+            break;
+        if (next - end >= SHORT_HOLE_BYTES) {
+            printf("%lld %lld\n", (long long)start, (long long)end);
+            start = next;
+        }
+        end = hole;
+    }
+    /* Only this error means that no data follows. After any other, a copy would lack data. */
+    if (file < 0 || errno != ENXIO) {
+        perror("cannot find the data of a sparse file");
+        return FAILED;
+    }
+    printf("%lld %lld\n", (long long)start, (long long)end);
+    return fflush(stdout) == 0 ? 0 : FAILED;
+}
+
 int main(int count, char **arguments)
 {
     if (count == 2 && strcmp(arguments[1], "hold") == 0)
@@ -1032,6 +1058,8 @@ int main(int count, char **arguments)
         return grow(arguments[2], arguments[3], arguments[4]);
     if (count == 4 && strcmp(arguments[1], "balloon") == 0)
         return balloon(arguments[2], arguments[3]);
+    if (count == 3 && strcmp(arguments[1], "find-data") == 0)
+        return find_data(arguments[2]);
     if (count >= 5 && strcmp(arguments[1], "copy") == 0)
         return copy_host_mount(arguments[2], arguments[3], arguments[4], arguments + 5);
     if (count == 5 && strcmp(arguments[1], "cover") == 0)
@@ -1043,7 +1071,7 @@ int main(int count, char **arguments)
     if (count >= 3 && strcmp(arguments[1], "confine") == 0)
         return run_confined(arguments + 2);
     if (count != 2) {
-        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | balloon ... | copy ... | cover ... | pool ... | read ... | confine ... | idle\n");
+        fprintf(stderr, "usage: openebs-mounter SOCKET | hold [DEVICE TYPE OPTIONS [BYTES]] | write | sync | freeze | grow ... | balloon ... | find-data FILE | copy ... | cover ... | pool ... | read ... | confine ... | idle\n");
         return 2;
     }
     const int listener = start_listening(arguments[1]);

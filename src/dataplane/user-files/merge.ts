@@ -12,6 +12,7 @@ import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { syncPath } from '../../lib/files.js';
 import { quote } from '../../lib/text.js';
+import { findData, piecesOf, readRange } from './holes.js';
 import { openEntry, type OpenFile, pathIn } from './open-path.js';
 import { isEmptyDirectory } from './set-aside.js';
 
@@ -120,15 +121,9 @@ async function hasSameContent(one: OpenFile, other: OpenFile, { advance }: Merge
   if (one.stats.size !== other.stats.size) return false;
   await using first = await open(pathIn(one.handle), 'r');
   await using second = await open(pathIn(other.handle), 'r');
-  const length = Math.min(Number(one.stats.size), CHUNK_BYTES);
-  const next = async (file: FileHandle) => {
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(length));
-    return buffer.subarray(0, bytesRead);
-  };
-  for (;;) {
-    const chunk = await next(first);
-    if (!chunk.equals(await next(second))) return false;
-    if (chunk.length === 0) return true;
+  for (const piece of piecesOf([...(await findData(one)), ...(await findData(other))], CHUNK_BYTES)) {
+    if (!(await readRange(first, piece)).equals(await readRange(second, piece))) return false;
     advance();
   }
+  return true;
 }

@@ -1,6 +1,7 @@
 /**
  * A directory of any size as a stream of frames, each of which begins with its length. An entry is a frame
- * of JSON. The frames with the content of a file follow it, up to an empty one.
+ * of JSON. The frames with the content of a file follow it, up to an empty one. Each frame of a
+ * `sparse file` begins with its offset in the file, and the last one has only the size.
  */
 import { constants } from 'node:fs';
 import { chmod, type FileHandle, lchown, lutimes, mkdir, open, readlink, symlink } from 'node:fs/promises';
@@ -10,13 +11,14 @@ import { AppError } from '../../errors.js';
 import { syncPath } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
+import { findData, hasLargeHoles, piecesOf, readRange } from './holes.js';
 import { walk, type WalkRules } from './large-trees.js';
 import { type OpenFile, pathIn } from './open-path.js';
 import { itemOf } from './trees.js';
 
 const entryShape = z.object({
   name: z.string().refine((name) => name.split('/').every((one) => !['', '.', '..'].includes(one))),
-  type: z.enum(['file', 'directory', 'symlink']),
+  type: z.enum(['file', 'sparse file', 'directory', 'symlink']),
   mode: z.int(),
   uid: z.int(),
   gid: z.int(),
@@ -25,8 +27,16 @@ const entryShape = z.object({
 });
 type Entry = z.infer<typeof entryShape>;
 
+export interface PackRules extends WalkRules {
+  /** False for a host of an earlier version, which knows no `sparse file`. */
+  readonly skipsHoles: boolean;
+}
+
 const LENGTH_BYTES = 4;
+const OFFSET_BYTES = 8;
 const MAX_FRAME_BYTES = 2 ** 18;
+/** Leaves room for the offset, and is a multiple of a block, so that short holes stay holes. */
+const SPARSE_PIECE_BYTES = MAX_FRAME_BYTES / 2;
 const EMPTY_BLOCK = Buffer.alloc(4096);
 
 /**
@@ -35,7 +45,7 @@ const EMPTY_BLOCK = Buffer.alloc(4096);
  */
 export async function* packTree(
   top: OpenFile,
-  rules: WalkRules,
+  rules: PackRules,
   onUnread: (name: string) => void,
 ): AsyncGenerator<Buffer> {
   for await (const { file, name, parent } of walk(top, rules)) {
@@ -47,8 +57,10 @@ export async function* packTree(
     if (entry.type === 'special') continue;
     const isLink = entry.type === 'symlink';
     const linkname = isLink ? await readlink(pathIn(parent.handle, path.basename(name))) : null;
-    yield frameOf(Buffer.from(JSON.stringify({ ...entry, linkname })));
-    if (entry.type === 'file') yield* packContent(file);
+    const type = rules.skipsHoles && hasLargeHoles(file) ? 'sparse file' : entry.type;
+    yield frameOf(Buffer.from(JSON.stringify({ ...entry, type, linkname })));
+    if (type === 'file') yield* packContent(file);
+    else if (type === 'sparse file') yield* packSparseContent(file);
   }
 }
 
@@ -61,6 +73,20 @@ async function* packContent({ handle, stats }: OpenFile): AsyncGenerator<Buffer>
     if (bytesRead === 0) return;
     leftBytes -= bytesRead;
   }
+}
+
+async function* packSparseContent(source: OpenFile): AsyncGenerator<Buffer> {
+  await using file = await open(pathIn(source.handle), constants.O_RDONLY | constants.O_NONBLOCK);
+  for (const piece of piecesOf(await findData(source), SPARSE_PIECE_BYTES))
+    yield frameOf(withOffset(piece[0], await readRange(file, piece)));
+  yield frameOf(withOffset(Number(source.stats.size), Buffer.alloc(0)));
+  yield frameOf(Buffer.alloc(0));
+}
+
+function withOffset(offset: number, content: Buffer): Buffer {
+  const start = Buffer.alloc(OFFSET_BYTES);
+  start.writeBigUInt64BE(BigInt(offset));
+  return Buffer.concat([start, content]);
 }
 
 function frameOf(payload: Buffer): Buffer {
@@ -89,11 +115,10 @@ export async function unpackTree(
     if (entry.type === 'directory') {
       await mkdir(target, 0o700);
       directories.set(entry.name, entry);
-    } else if (entry.type === 'file') await unpackFile(frames, target, entry);
-    else {
+    } else if (entry.type === 'symlink') {
       await symlink(entry.linkname ?? '', target);
       await setAttributes(target, entry);
-    }
+    } else await unpackFile(frames, target, entry);
   }
   for (const [name, entry] of [...directories].toReversed()) {
     if (entry) await setAttributes(pathIn(into, name), entry);
@@ -109,12 +134,21 @@ async function unpackFile(frames: AsyncIterator<Buffer, void>, target: string, e
     const frame = await frames.next();
     if (frame.done) throw damaged('it ends within a file');
     if (frame.value.length === 0) break;
-    await writeData(file, frame.value, offset);
-    offset += frame.value.length;
+    const isSparse = entry.type === 'sparse file';
+    if (isSparse) offset = offsetIn(frame.value, offset);
+    const content = frame.value.subarray(isSparse ? OFFSET_BYTES : 0);
+    await writeData(file, content, offset);
+    offset += content.length;
   }
   await file.truncate(offset);
   await setAttributes(target, entry);
   await file.sync();
+}
+
+function offsetIn(frame: Buffer, minOffset: number): number {
+  const offset = frame.length < OFFSET_BYTES ? -1 : Number(frame.readBigUInt64BE());
+  if (offset >= minOffset && Number.isSafeInteger(offset + frame.length)) return offset;
+  throw damaged('a sparse file has an invalid offset');
 }
 
 /** Skips each block of zeros, so that a sparse file stays sparse. */

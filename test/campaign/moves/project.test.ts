@@ -209,6 +209,9 @@ async function startSmallProject(name: string, service: object = {}, networks: o
     DOCKER_CONFIG=/run/docker-config docker compose up -d`);
 }
 
+const readByPlugin = async (host: LabHost) =>
+  Number(await host.shellOk(`sed -n 's/^rchar: //p' /proc/${String(await host.pluginPid())}/io`));
+
 const subnetOf = (host: LabHost, network: string) =>
   host.ok('network', 'inspect', '-f', '{{(index .IPAM.Config 0).Subnet}}', network);
 
@@ -218,6 +221,17 @@ withCompose('files go along although "compose run" has left a container on the n
   await two.ok('create', ...labels, 'lab', 'true');
   await openebsOk(one, 'project move blog two');
   expect(await inside(two, 'blog-app-1', 'ls /conf')).toBe('app');
+});
+
+withCompose('a sparse file in a build context goes along without its holes being read', async () => {
+  await one.shellOk(`mkdir -p /var/lib/sites/lab/app; cd /var/lib/sites/lab/app
+    echo FROM lab > Dockerfile; truncate -s 4G disk; echo end >> disk`);
+  await startSmallProject('lab', { build: './app' });
+  const before = await readByPlugin(one);
+  await openebsOk(one, 'project move lab two');
+  expect((await readByPlugin(one)) - before).toBeLessThan(2 ** 30);
+  const found = await two.shellOk('cd /var/lib/sites/lab/app; stat -c %s disk; tail -c 4 disk');
+  expect(found).toBe(`${String(2 ** 32 + 4)}\nend`);
 });
 
 withCompose('the new host chooses a subnet that hides none of its routes', async () => {

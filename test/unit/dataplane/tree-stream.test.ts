@@ -25,7 +25,7 @@ it.each([8 * MIB, 8 * MIB + 1, 3 * MIB])('a sparse file of %i bytes keeps its ho
   onTestFinished(() => from.handle.close());
   await using into = await openDirectory(join(top, 'to'));
   const ignore = () => undefined;
-  await unpackTree(packTree(from, { skipped: [], advance: ignore }, ignore), into, ignore);
+  await unpackTree(packTree(from, { skipped: [], skipsHoles: true, advance: ignore }, ignore), into, ignore);
   expect(fs.readFileSync(copy).equals(fs.readFileSync(file))).toBe(true);
   expect(fs.statSync(copy).blocks * 512).toBeLessThan(MIB / 8);
 });

@@ -136,7 +136,7 @@ async function askHost(
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
   const pathPlan = planPaths(paths, answer, host);
-  const own = await planOwnDirectories(ctx, deps, definition, answer.differentPaths.length === 0);
+  const own = await planOwnDirectories(ctx, deps, definition, { replaces: answer.differentPaths.length === 0, skipsHoles: answer.takesSparseFiles });
   const findings = [
     ...problems.map(blocker),
     ...answer.blockers.map(({ code, text }) =>

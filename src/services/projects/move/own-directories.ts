@@ -15,12 +15,11 @@ export interface DirectoriesPlan {
   readonly directoryCopies: DirectoryCopy[];
 }
 
-/** @param replaces see `DirectoryCopy` */
 export async function planOwnDirectories(
   ctx: Ctx,
   deps: ProjectDeps,
   definition: Definition,
-  replaces: boolean,
+  rules: Pick<DirectoryCopy, 'replaces' | 'skipsHoles'>,
 ): Promise<DirectoriesPlan> {
   const { deployment, project } = definition;
   const places = await deps.tracker.placesOf(ctx, definition);
@@ -50,7 +49,7 @@ export async function planOwnDirectories(
       places.some((one) => goesAlong(one) && one.source === path.join(directory, name));
     const others = below(directory, [...directories, ...staying.flatMap((one) => dataPathOf(one) ?? [])]);
     const left = [...new Set([...omitted.filter((name) => !isSent(name)), ...others])];
-    plan.directoryCopies.push({ path: directory, realPath, omitted: left, replaces });
+    plan.directoryCopies.push({ path: directory, realPath, omitted: left, ...rules });
     plan.findings.push(note(plain(`the other files in ${directory} go along`)));
   }
   return plan;

@@ -31,6 +31,8 @@ export const directoryCopyShape = z.object({
   omitted: z.array(z.string()).readonly(),
   /** False if the other host has other Compose files there: the directory may be another project's. */
   replaces: z.boolean(),
+  /** The other host takes files without their holes. */
+  skipsHoles: z.boolean().optional(),
 });
 export type DirectoryCopy = z.infer<typeof directoryCopyShape>;
 
@@ -52,7 +54,7 @@ export async function sendDirectory(
   ctx: Ctx,
   { link, userDisk }: Pick<Core, 'userDisk'> & { readonly link: Pick<LinkCalls, 'stream'> },
   { node, project }: { readonly node: string; readonly project: string },
-  { omitted, path: directory, realPath, replaces }: DirectoryCopy,
+  { omitted, path: directory, realPath, replaces, skipsHoles = false }: DirectoryCopy,
 ): Promise<string[]> {
   await using opened = await userDisk.access(ctx, 'read', directory, (rules) =>
     openPath(directory, { ...rules, followsInside: false }),
@@ -60,7 +62,7 @@ export async function sendDirectory(
   if (!opened.found?.stats.isDirectory()) throw new AppError('conflict', 'it is gone');
   if (opened.realPath !== realPath) throw changedLinkError(realPath);
   const unread: string[] = [];
-  const frames = packTree(opened.found, { skipped: omitted, advance: () => undefined }, (name) =>
+  const frames = packTree(opened.found, { skipped: omitted, skipsHoles, advance: () => undefined }, (name) =>
     unread.push(name),
   );
   const body = Readable.from(withinDiskTime(directory, frames), { objectMode: false });

@@ -38,6 +38,8 @@ export interface Answer extends PreflightResult {
   readonly snapshots: readonly string[];
   /** The names of its snapshots of this project that the sent ones would replace, although they differ. */
   readonly nameConflicts: readonly string[];
+  /** A host of an earlier version does not say so, and gets the holes of files as zeros. */
+  readonly takesSparseFiles?: boolean | undefined;
 }
 
 /** Asks a host whether it can take a project with its snapshots. */
@@ -53,6 +55,7 @@ export const preflightRoute: RequestRoute<Question, Answer> = {
   output: preflightResultShape.extend({
     snapshots: z.array(z.string()),
     nameConflicts: z.array(z.string()),
+    takesSparseFiles: z.boolean().optional(),
   }),
   timeoutMs: 60_000,
 };
@@ -89,7 +92,8 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ProjectDeps): v
   link.serveRequest(ctx, preflightRoute, async (caller, { input }) => {
     requireSharedEngine(deps);
     const present = await deps.store.list(parseProjectName(input.needs.project));
-    return { ...(await deps.preflight.check(caller, input.needs)), ...snapshotsInTheWay(present, input) };
+    const result = await deps.preflight.check(caller, input.needs);
+    return { ...result, ...snapshotsInTheWay(present, input), takesSparseFiles: true };
   });
   link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
     untilMountable(caller, deps, input).then(() => null),
