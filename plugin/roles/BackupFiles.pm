@@ -146,8 +146,8 @@ sub has_long_holes {
 }
 
 # Writes the files in $list below $directory, with a hole for each block of zeros. @dump prints a file if it gets $source and its path.
-# A file that fails is left to `restic restore`, which reports why. So is one whose line ends with "long": this only removes what is at
-# its path, because restic makes no holes in an existing file.
+# A file that fails is left to `restic restore`, which reports why.
+# For a line that ends with "long", this only clears the path: restic makes no holes in an existing file.
 sub write_sparse {
     my ($directory, $list, $source, @dump) = @_;
     open my $handle, '<', $list or die "cannot read $list: $!\n";

@@ -8,8 +8,9 @@ my $SQLITE_HEADER = "SQLite format 3\0";
 my $MIN_HOLE_BYTES = 64 * 2**20;
 my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
 
-# Prints one line for each path: its type, its bytes, its files, the bytes in its holes, whether it is mounted, and in hexadecimal the
-# first file whose name matches $database. A file whose path matches $foreign counts neither for the holes nor as a database.
+# Prints one line for each path: its type, its bytes, its files, the bytes in its holes, whether it is
+# mounted, and in hexadecimal the first file whose name matches $database. A file whose path matches $foreign
+# counts neither for the holes nor as a database.
 sub scan_all {
     my ($max_files, $database, $foreign, @paths) = @_;
     my @mounts = read_mounts();

@@ -1005,7 +1005,7 @@ static int balloon(const char *name, const char *bytes)
     return FAILED;
 }
 
-/* Prints the start and the end of each range of data. Short holes count as data, which keeps the list short. */
+/* Prints the start and the end of each range of data. Short holes count as data, to limit the list. */
 static int find_data(const char *name)
 {
     enum { SHORT_HOLE_BYTES = 1 << 20 };

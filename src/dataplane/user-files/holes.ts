@@ -14,7 +14,7 @@ export function hasLargeHoles({ stats }: OpenFile): boolean {
   return stats.isFile() && stats.size - stats.blocks * 512n >= MIN_HOLE_BYTES;
 }
 
-/** Returns the ranges outside of which a regular file has only zeros, up to the size that it had when opened. */
+/** Returns the ranges outside of which a regular file has only zeros. It ignores what is appended later. */
 export async function findData(file: OpenFile): Promise<Range[]> {
   const size = Number(file.stats.size);
   if (!hasLargeHoles(file)) return [[0, size]];

@@ -5,7 +5,8 @@
  *   the job counts the files first, and a tag has that number.
  * - restic restores only long holes, so a file with many short ones may not fit into its volume again. So the
  *   job lists the sparse files, and a restore writes these itself. restic then finds their content in place,
- *   and sets only their owners and attributes. That reads all holes, so a file with long ones is left to restic.
+ *   and sets only their owners and attributes. That reads all holes, so a file with long ones is left to
+ *   restic.
  * - restic counts only the files of a whole snapshot. So the job counts those of each part of a shared one.
  */
 import { DATA_PATH, SPARSE_LIST_FILE } from '../format.js';
@@ -83,7 +84,10 @@ export function sparseFilesCommand(
   files: readonly SparseFile[],
   { source, target }: { readonly source: string; readonly target: string },
 ): ResticCommand {
-  const lines = files.map(({ hasLongHoles, hexPath, holeBytes, sizeBytes }) => `${String(holeBytes)} ${String(sizeBytes)} ${hexPath}${hasLongHoles ? ' long' : ''}\n`);
+  const lines = files.map(
+    ({ hasLongHoles, hexPath, holeBytes, sizeBytes }) =>
+      `${String(holeBytes)} ${String(sizeBytes)} ${hexPath}${hasLongHoles ? ' long' : ''}\n`,
+  );
   return {
     wrapper: [...perlCalling('write_sparse'), target, LIST_IN_JOB, source],
     words: ['dump', '--', id],

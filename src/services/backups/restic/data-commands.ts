@@ -103,7 +103,11 @@ export function markCommand(id: string): ResticCommand {
  * mode back.
  * @param overwrite `if-changed` does not read a file that has the size and the time of its backup
  */
-export function restoreCommand(request: ResticRestoreRequest, { part, snapshotId }: Located, overwrite: 'always' | 'if-changed' = 'always'): ResticCommand {
+export function restoreCommand(
+  request: ResticRestoreRequest,
+  { part, snapshotId }: Located,
+  overwrite: 'always' | 'if-changed' = 'always',
+): ResticCommand {
   const { dataDirectory, deletesOthers = false, guards, paths = ['/'], verifies = false } = request;
   if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
   // In a shared snapshot, `/data` is the root and `/NAME` the directory, so that restic writes nothing above.

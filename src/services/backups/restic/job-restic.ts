@@ -281,7 +281,9 @@ export class JobRestic implements Restic {
         ...command,
         ...sparseFilesCommand(located.snapshotId, sparse, dataPathsOf(located)),
       });
-    const paths = sparse.filter((one) => one.hasLongHoles).map(({ hexPath }) => Buffer.from(hexPath, 'hex').toString());
+    const paths = sparse
+      .filter((one) => one.hasLongHoles)
+      .map(({ hexPath }) => Buffer.from(hexPath, 'hex').toString());
     if (!request.verifies || paths.length === 0) return this.#download(ctx, repository, command, request);
     // restic would read the holes to verify these files. So they come first, and the second run skips them.
     const first = restoreCommand({ ...request, paths, verifies: false }, located);
@@ -289,7 +291,12 @@ export class JobRestic implements Restic {
     return this.#download(ctx, repository, restoreCommand(request, located, 'if-changed'), request);
   }
 
-  async #download(ctx: Ctx, repository: Repository, command: ResticCommand, { onProgress }: ResticRestoreRequest): Promise<RestoreTotals> {
+  async #download(
+    ctx: Ctx,
+    repository: Repository,
+    command: ResticCommand,
+    { onProgress }: ResticRestoreRequest,
+  ): Promise<RestoreTotals> {
     let restored: RestoreTotals = { fileCount: 0, sizeBytes: 0 };
     const onLine = (line: string) => {
       const { data } = restoreStatus.safeParse(parseJson(line));

@@ -140,8 +140,8 @@ export interface ResticRestoreRequest {
   /** Deletes the files that the backup does not have; with `paths`, only below these. */
   readonly deletesOthers?: boolean | undefined;
   /**
-   * Reads each file again afterwards, and compares it with the checksums in the backup. A file with long holes
-   * is compared only during its download. For an empty directory.
+   * Reads each file again afterwards, and compares it with the checksums in the backup. A file with long
+   * holes is compared only during its download. If the backup has one, the directory must be empty.
    */
   readonly verifies?: boolean | undefined;
   readonly onProgress?: OnProgress | undefined;

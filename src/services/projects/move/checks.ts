@@ -136,7 +136,10 @@ async function askHost(
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
   const pathPlan = planPaths(paths, answer, host);
-  const own = await planOwnDirectories(ctx, deps, definition, { replaces: answer.differentPaths.length === 0, skipsHoles: answer.takesSparseFiles });
+  const own = await planOwnDirectories(ctx, deps, definition, {
+    replaces: answer.differentPaths.length === 0,
+    skipsHoles: answer.takesSparseFiles,
+  });
   const findings = [
     ...problems.map(blocker),
     ...answer.blockers.map(({ code, text }) =>

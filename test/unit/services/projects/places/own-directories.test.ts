@@ -195,7 +195,9 @@ describe('a measurement', () => {
       tracker: { placesOf: () => Promise.resolve(places), protectedProjects: () => [] },
     };
     const deployment = { source: { directory: '/srv/shop' }, files: [{ path: '/srv/shop/.env', copy: {} }] };
-    const plan = await planOwnDirectories(ctx, deps as never, { project: 'shop', deployment } as never, { replaces: true });
+    const plan = await planOwnDirectories(ctx, deps as never, { project: 'shop', deployment } as never, {
+      replaces: true,
+    });
     expect(plan.directoryCopies).toMatchObject([{ path: '/srv/shop', omitted: ['dump.sql', 'app/cache'] }]);
     expect(plan.findings.map(({ kind }) => kind)).toEqual(['loss', 'note']);
   });
