@@ -18,6 +18,8 @@ const TEXTS = {
   /** Such an error can quote the options of a network share. */
   volume_mount: /failed to mount local volume|error while mounting volume/,
   path_missing: /does not exist/,
+  /** An archive has a hard link to a file that does not exist. Newer engines blame the archive's target. */
+  link_target_missing: /: link .*: no such file or directory|Could not find the file \/ in container/,
   plugin_enabled: /already enabled/,
   /** After a failed start of a plugin, the engine needs some seconds to clean up. */
   plugin_busy: /already (in use|exists)/,

@@ -1,17 +1,19 @@
 /**
  * Gives a container's own files to its successor with the same image. These are the files that it has added
- * or changed outside of its mounts. The engine cannot delete a file, so those of the image all come back,
- * and each plan names them.
+ * or changed outside of its mounts. The successor also loses the files of the image that it has deleted.
  */
 import { posix } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { isWithin } from '../lib/paths.js';
 import { size } from '../lib/size.js';
 import { few, forShell, plain } from '../lib/text.js';
 import type { DockerClient } from './client.js';
-import { leavesOf, TooManyChangesError } from './container-layer.js';
+import { type ChangedPath, leavesOf, TooManyChangesError } from './container-layer.js';
+import { deleteImageFiles, followLinks } from './image-files.js';
 import type { SavedContainer } from './saved-container.js';
+import { writeTar } from './tar.js';
 import { END_OF_ARCHIVE, type RawEntry, rawEntriesOf } from './tar-reader.js';
 
 type Named = Pick<SavedContainer, 'id' | 'name'>;
@@ -22,16 +24,21 @@ const MAX_BYTES = 2 ** 30;
 const MAX_LIST_BYTES = 8 * 2 ** 20;
 /** Nearly each container changes these. Alone, they are not worth reading all files of its image. */
 const OF_EACH_START = /^(\/var)?\/(run(\/|$)|tmp$)|\/sbin\/docker-init$/;
-/** No program minds if such a file comes back. */
+/** Hardly any program minds if such a file comes back. */
 const DISPOSABLE = /^(\/var)?\/(run|tmp|cache)\//;
-/** As in Linux. */
-const MAX_LINKS = 40;
+/** Each takes a request while the container is stopped. A directory with its files counts as one. */
+const MAX_DELETIONS = 100;
+/**
+ * The entry of an archive that lists the paths to delete, with a NUL between them. A container cannot write
+ * it, because /dev is a mount. For the same reason it does no harm if a user unpacks the archive.
+ */
+const DELETION_LIST = '/dev/openebs-deleted-paths';
 
 /** What the successor of a container would get wrong. Each text has its remedy. */
 export interface OwnFilesCheck {
   /** Why its files cannot be kept. */
   readonly excess?: string;
-  /** Names the files of the image that it has deleted. */
+  /** Names the files of the image that it has deleted, and that come back. */
   readonly warning?: string;
 }
 
@@ -46,19 +53,28 @@ export async function checkOwnFiles(
   const bytes = await engine.layerBytes(ctx, id);
   if (bytes > MAX_BYTES) return { excess: describe(size(bytes)) };
   try {
-    const deleted = (await engine.changedPaths(ctx, id, MAX_LIST_BYTES))
-      .filter(({ isDeleted, path }) => isDeleted && !DISPOSABLE.test(path))
-      .map(({ path }) => path);
-    return deleted.length === 0 ? {} : { warning: describeDeleted(name, deleted) };
+    const { returning } = planDeletions(await engine.changedPaths(ctx, id, MAX_LIST_BYTES));
+    return returning.length === 0 ? {} : { warning: describeReturning(name, returning) };
   } catch (reason) {
     if (reason instanceof TooManyChangesError) return { excess: describe('very many files') };
     throw reason;
   }
 }
 
-function describeDeleted(name: string, paths: readonly string[]): string {
+/** Splits the deleted paths into those that the successor loses too, and the important ones of the rest. */
+function planDeletions(changes: readonly ChangedPath[]): { deleted: string[]; returning: string[] } {
+  const paths = changes.filter(({ isDeleted }) => isDeleted).map(({ path }) => path);
+  const important = paths.filter((path) => !DISPOSABLE.test(path));
+  const deleted = [...important, ...paths.filter((path) => DISPOSABLE.test(path))]
+    // The engine's list has lost the bytes of a name that is not UTF-8.
+    .filter((path) => !path.includes('\uFFFD'))
+    .slice(0, MAX_DELETIONS);
+  return { deleted, returning: important.filter((path) => !deleted.includes(path)) };
+}
+
+function describeReturning(name: string, paths: readonly string[]): string {
   return (
-    `container ${name} has deleted files of its image, which come back in its successor: ${plain(few(paths, 10))} ` +
+    `container ${name} has deleted files of its image, and these come back in its successor: ${plain(few(paths, 10))} ` +
     `("docker diff ${forShell(name)}" marks them with D). Delete them again afterwards, or first build an image without them`
   );
 }
@@ -82,8 +98,8 @@ export async function checkSuccessors(
 }
 
 /**
- * Returns the files of a stopped container as a tar archive; null if it has none, or is gone. It mounts none
- * of its volumes, which may be aside or on another host by now.
+ * Returns the files and the deletions of a stopped container as a tar archive; null if it has none, or is
+ * gone. It mounts none of its volumes, which may be aside or on another host by now.
  */
 export async function readOwnFiles(
   ctx: Ctx,
@@ -94,13 +110,28 @@ export async function readOwnFiles(
   // A read-only container has only mountpoints, and the engine would refuse to write them.
   if (inspected === null || inspected.HostConfig['ReadonlyRootfs'] === true) return null;
   const mountpoints = inspected.Mounts.map(({ Destination }) => Destination);
-  const changes = (await engine.changedPaths(ctx, id, 2 * MAX_LIST_BYTES)).filter(
-    ({ isDeleted }) => !isDeleted,
+  const changes = await engine.changedPaths(ctx, id, 2 * MAX_LIST_BYTES);
+  const { deleted } = planDeletions(changes);
+  const isOwn = (path: string) =>
+    path !== DELETION_LIST && !mountpoints.some((one) => isWithin(path, posix.resolve('/', one)));
+  const written = changes.filter(({ isDeleted }) => !isDeleted);
+  const hasFiles = leavesOf(written).some(({ path }) => isOwn(path) && !OF_EACH_START.test(path));
+  if (!hasFiles && deleted.length === 0) return null;
+  const paths = written.map(({ path }) => path).filter(isOwn);
+  return archiveOf(
+    hasFiles ? selectFiles(() => engine.exportFiles(ctx, id), paths, mountpoints) : [],
+    deleted,
   );
-  const isOwn = (path: string) => !mountpoints.some((one) => isWithin(path, posix.resolve('/', one)));
-  if (!leavesOf(changes).some(({ path }) => isOwn(path) && !OF_EACH_START.test(path))) return null;
-  const paths = changes.map(({ path }) => path).filter(isOwn);
-  return selectFiles(() => engine.exportFiles(ctx, id), paths, mountpoints);
+}
+
+async function* archiveOf(
+  entries: AsyncIterable<Buffer> | Iterable<Buffer>,
+  deleted: readonly string[],
+): AsyncGenerator<Buffer> {
+  yield* entries;
+  yield deleted.length === 0
+    ? END_OF_ARCHIVE
+    : writeTar([{ name: DELETION_LIST.slice(1), content: deleted.join('\0') }]);
 }
 
 /** Gives the files to a new container. Returns false if that is gone, or has run, and so has newer ones. */
@@ -110,11 +141,28 @@ export async function writeOwnFiles(
   container: string,
   read: () => Promise<AsyncIterable<Buffer> | null>,
 ): Promise<boolean> {
-  const { State } = (await engine.inspect(ctx, 'containers', container)) ?? {};
+  const { Mounts = [], State } = (await engine.inspect(ctx, 'containers', container)) ?? {};
   if (State === undefined || State.Running || Date.parse(State.FinishedAt) > 0) return false;
   const archive = await read();
-  if (archive !== null) await engine.importFiles(ctx, container, archive);
+  if (archive === null) return true;
+  const deleted: string[] = [];
+  await engine.importFiles(ctx, container, takeDeletions(archive, deleted));
+  const mountpoints = Mounts.map(({ Destination }) => Destination);
+  await deleteImageFiles(ctx, engine, container, deleted, mountpoints);
   return true;
+}
+
+/** Passes an archive on without its list of deletions, and adds those to `deleted`. */
+async function* takeDeletions(archive: AsyncIterable<Buffer>, deleted: string[]): AsyncGenerator<Buffer> {
+  for await (const { body, head, name, size: bytes } of rawEntriesOf(archive)) {
+    if (keyOf(name) === DELETION_LIST)
+      deleted.push(...(await buffer(body())).toString('utf8', 0, bytes).split('\0'));
+    else {
+      yield head;
+      yield* body();
+    }
+  }
+  yield END_OF_ARCHIVE;
 }
 
 /**
@@ -140,27 +188,11 @@ async function* selectFiles(
       yield* entry.body();
     }
   }
-  const mounted = mountpoints.map((one) => followLinks(one, links));
-  for (const { head, name } of empty) if (!mounted.includes(keyOf(name))) yield head;
-  yield END_OF_ARCHIVE;
+  const mounts = await Promise.all(mountpoints.map((one) => followLinks(one, (path) => links.get(path))));
+  for (const { head, name } of empty) if (!mounts.some(({ real }) => real === keyOf(name))) yield head;
 }
 
 /** For bytes that are not UTF-8, the engine and Node write different numbers of replacement characters. */
 function keyOf(path: string): string {
   return posix.resolve('/', path).replace(/\uFFFD+/g, '\uFFFD');
-}
-
-function followLinks(path: string, links: ReadonlyMap<string, string>): string {
-  const names = path.split('/');
-  let [real, followed] = ['/', 0];
-  for (let name = names.shift(); name !== undefined; name = names.shift()) {
-    const target = followed < MAX_LINKS ? links.get(posix.join(real, name)) : undefined;
-    if (target === undefined) real = posix.join(real, name);
-    else {
-      followed += 1;
-      names.unshift(...target.split('/'));
-      if (posix.isAbsolute(target)) real = '/';
-    }
-  }
-  return real;
 }

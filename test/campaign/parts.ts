@@ -448,6 +448,7 @@ export const parts: readonly Part[] = [
       'src/dataplane/mounts/',
       'src/volumes/paths/',
       'src/docker/own-files.ts',
+      'src/docker/image-files.ts',
       'src/docker/tar-reader.ts',
       'plugin/roles/path-mount.c',
       'plugin/roles/Job.pm',

@@ -20,7 +20,7 @@ import {
   type RestartPolicy,
   type Summary,
 } from '../../src/docker/shapes.js';
-import { readTar, writeTar } from '../../src/docker/tar.js';
+import { readEntries, writeTar } from '../../src/docker/tar.js';
 import { AppError } from '../../src/errors.js';
 import { labelsOf } from '../../src/docker/container-labels.js';
 import type { Engine } from '../../src/docker/engine.js';
@@ -290,10 +290,16 @@ export class MemoryEngine extends DockerClient {
   }
 
   async importFiles(_ctx: unknown, key: string, archive: AsyncIterable<Buffer>): Promise<void> {
-    const files = await readTar(await buffer(archive));
+    const items = await readEntries(await buffer(archive));
     await this.#change(`import files into ${this.nameOf(key)}`);
     const container = this.#existing(key);
-    const added = files.map(({ content, name }) => [`/${name}`, content.length] as const);
+    const broken = items.find(({ entry }) => entry.type === 'link' && entry.linkname === entry.name)?.entry;
+    if (broken) {
+      container.deleted = [...(container.deleted ?? []), `/${broken.name}`];
+      throw new AppError('internal', `cannot write: link ${broken.name}: no such file or directory`);
+    }
+    const files = items.filter(({ entry }) => entry.type === 'file');
+    const added = files.map(({ content, entry }) => [`/${entry.name}`, content.length] as const);
     container.written = new Map([...(container.written ?? []), ...added]);
   }
 

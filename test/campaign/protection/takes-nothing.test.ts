@@ -9,12 +9,15 @@ import { createSequence } from '../../support/sequence.js';
 
 const PROTECT = 'docker openebs project protect --yes';
 /** The image has the link `/link`, so the mountpoint of the volume has another path than its target. */
-const IMAGE = `docker run --name base --network none lab sh -c 'mkdir /real /app; ln -s real /link; echo old >/app/settings'
+const IMAGE = `docker run --name base --network none lab sh -c 'mkdir /real /app; ln -s real /link; echo old >/app/settings
+    mkdir -p /app/install/sql; : >/app/install/sql/1 >/real/sample >/first-run; ln -s /link/db /app/old'
   docker commit --change 'CMD ["sleep", "9999"]' base shop:1; docker rm base`;
 const WRITE = `cd /app; echo rows >app.db-wal; echo new >settings; chown 1234:5678 settings; chmod 600 settings
   mkdir -m 700 empty; ln app.db-wal twin; ln -s settings current; echo long >${'n'.repeat(200)}
-  chown 1234 /link/db; chmod 700 /link/db; echo monday >/link/db/rows`;
-const READ = `cd /app; stat -c '%n %F %u %g %a %h' empty settings twin current /link/db; cat app.db-wal current nn*`;
+  chown 1234 /link/db; chmod 700 /link/db; echo monday >/link/db/rows
+  rm -r install old /real/sample /first-run`;
+const READ = `cd /app; stat -c '%n %F %u %g %a %h' empty settings twin current /link/db; cat app.db-wal current nn*
+  ls . /real; find / -maxdepth 1 -name first-run`;
 
 describe.skipIf(whyNoConda !== null)('a project', () => {
   const it = createSequence();

@@ -1,12 +1,14 @@
 /** Docker passes the suite of the fake engine, and serves the requests for which there is no fake. */
 import { createConnection } from 'node:net';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { ApiProxy } from '../../../src/cluster/docker-api/api-proxy.js';
 import { copyImage } from '../../../src/cluster/docker-api/image-copy.js';
 import type { EngineHost } from '../../../src/cluster/engines/engines.js';
 import { openEngine } from '../../../src/docker/engine-call.js';
 import { HostFiles } from '../../../src/docker/host-files.js';
 import { HttpDockerClient } from '../../../src/docker/http-client.js';
+import { readOwnFiles, writeOwnFiles } from '../../../src/docker/own-files.js';
+import { deleteImageFiles } from '../../../src/docker/image-files.js';
 import { readTar, writeTar } from '../../../src/docker/tar.js';
 import { describeUnmountedData } from '../../../src/services/projects/protection/unmounted-data.js';
 import { describeEngine } from '../../contract/engine-contract.js';
@@ -62,6 +64,52 @@ it('names the data that is lost with a container, and neither temporary files no
   );
   await expect(engine.changedPaths(ctx, id)).rejects.toThrow('too many files');
   await host.ok('rm', '-f', name);
+});
+
+describe('the files of an image', () => {
+  const engineOfHost = () => new HttpDockerClient(openEngine(host.socket));
+  const LIST = 'find /app /real /first-run 2>&1 | sort';
+  const MOUNTS = ['-v', 'kept:/link/db', '-v', '/etc/passwd:/app/users:ro'];
+  const run = (container: string, script: string) => host.ok('exec', container, 'sh', '-c', script);
+
+  beforeAll(async () => {
+    const script = `mkdir -p /app/install/sql /app/cache /real/db; ln -s real /link; ln -s /link/db /app/db; cd /app
+      for file in install/sql/1 cache/old 'é & b' ${'n'.repeat(200)} stays /real/sample /real/db/rows /first-run
+      do echo a >"$file"; done`;
+    await host.ok('run', '--name', 'base', 'lab', 'sh', '-c', script);
+    await host.ok('commit', '--change', 'CMD ["sleep", "600"]', 'base', 'site');
+  });
+
+  afterEach(() => host.shellOk('docker rm -f old new'));
+
+  it('stay deleted in the successor of a container', async () => {
+    const engine = engineOfHost();
+    const id = await host.ok('run', '-d', '--name', 'old', ...MOUNTS, 'site');
+    await run(
+      'old',
+      'cd /app; rm -r install cache é* nn* db /real/sample /first-run; mkdir cache; : >cache/new',
+    );
+    const files = await run('old', LIST);
+    await host.ok('kill', 'old');
+    await host.ok('create', '--name', 'new', ...MOUNTS, 'site');
+    for (let attempt = 0; attempt < 2; attempt++)
+      await writeOwnFiles(ctx, engine, 'new', () => readOwnFiles(ctx, engine, id));
+    await host.ok('start', 'new');
+    expect(await run('new', LIST)).toBe(files);
+    expect(files).toContain('/real/db/rows');
+  });
+
+  it('are not deleted in a volume, or above one', async () => {
+    await host.ok('create', '--name', 'old', 'site');
+    await host.ok('create', '--name', 'new', ...MOUNTS, 'site');
+    const paths = ['/real', '/real/db', '/real/db/rows', '/app/db/rows', '/link', '/app', '/app/stays'];
+    const engine = engineOfHost();
+    const read = vi.spyOn(engine, 'readFile');
+    await deleteImageFiles(ctx, engine, 'new', paths, ['/link/db', '/app/users']);
+    expect(read, 'the error is known').not.toHaveBeenCalledWith(ctx, 'new', '/app/stays');
+    await host.ok('start', 'new');
+    expect(await run('new', 'cat /link/db/rows; find /app -name stays')).toBe('a');
+  });
 });
 
 describe('the files of a host', () => {

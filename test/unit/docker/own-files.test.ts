@@ -73,10 +73,56 @@ it('refuses too many files as it does too many bytes', async () => {
   expect((await checkOwnFiles(ctx, engine, container)).excess).toContain('container app has very many files');
 });
 
-it('names the files of the image that a container has deleted, but no temporary ones', async () => {
+/** Returns what a successor has deleted. It has these symbolic links, and the mounts of `engineWith`. */
+async function deletedInSuccessor(deleted: readonly string[], links: Readonly<Record<string, string>> = {}) {
+  const [old, { container, engine }] = [await engineWith([]), await engineWith([])];
+  old.container.deleted = deleted;
+  vi.spyOn(engine, 'fileBytes').mockImplementation((_ctx, _id, path) =>
+    Promise.resolve(links[path]?.length ?? 0),
+  );
+  vi.spyOn(engine, 'readFile').mockImplementation((_ctx, _id, path) => {
+    const target = container.deleted?.includes(path) ? undefined : links[path];
+    return Promise.resolve(target === undefined ? null : writeTar([{ name: 'link', target }]));
+  });
+  await writeOwnFiles(ctx, engine, 'app', old.read);
+  expect(container.written).toEqual(new Map());
+  return container.deleted;
+}
+
+it('deletes in the successor what the container has deleted', async () => {
+  const deleted = ['/first-run', `/${LONG}`, '/var/www/install', '/data2', '/a\nb', '/enabled', '/tmp/build'];
+  expect(await deletedInSuccessor(deleted, { '/enabled': '/data' })).toEqual(deleted);
+});
+
+it('deletes nothing behind a link, in a mount, or on the way to one', async () => {
+  const links = { '/var/www': '../opt/current', '/opt/current': '/srv/www', '/etc/app': '/usr' };
+  const unsafe = ['/data', '/data/a', '/var', '/opt/current', '/srv', '/srv/www/site/a', '/etc/app/a'];
+  expect(await deletedInSuccessor([...unsafe, '/srv/www/install'], links)).toEqual(['/srv/www/install']);
+});
+
+it('fails after an unknown error, unless the file is gone', async () => {
   const { container, engine, read } = await engineWith([]);
-  container.deleted = ['/srv/install.php', '/tmp/build', '/var/cache/apt', '/etc/nginx/conf.d/default.conf'];
+  container.deleted = ['/install.php'];
+  const write = () => {
+    vi.spyOn(engine, 'importFiles')
+      .mockImplementationOnce(async (_ctx, _name, archive) => {
+        await buffer(archive);
+      })
+      .mockRejectedValueOnce(new Error('unknown'));
+    return writeOwnFiles(ctx, engine, 'app', read);
+  };
+  expect(await write()).toBe(true);
+  vi.spyOn(engine, 'readFile').mockResolvedValue(writeTar([{ name: 'install.php', content: '' }]));
+  await expect(write()).rejects.toThrow('unknown');
+});
+
+it('names the deleted files that come back, but no temporary ones', async () => {
+  const { container, engine } = await engineWith([]);
+  const most = Array.from({ length: 100 }, (_, index) => `/srv/${String(index)}`);
+  container.deleted = ['/tmp/build', '/var/cache/apt', ...most];
+  expect(await checkOwnFiles(ctx, engine, container)).toEqual({});
+  container.deleted = ['/caf\uFFFD', ...container.deleted, '/install.php'];
   const { warning } = await checkOwnFiles(ctx, engine, container);
-  expect(warning).toContain('successor: /srv/install.php, /etc/nginx/conf.d/default.conf (');
-  expect(await read()).toBeNull();
+  expect(warning).toContain('successor: /caf\uFFFD, /install.php (');
+  expect(await deletedInSuccessor(container.deleted)).toEqual(most);
 });

@@ -128,7 +128,7 @@ it('names the containers, the original and the warnings in a preview, and change
   const host = await start();
   const request = { volume: 'shop_db', options: {}, recreate: true };
   await addContainer(host, 'backup', { Binds: [`${join(directoryOf('shop_db'), '../..')}:/in:ro`] });
-  host.engine.containers.get('db')!.deleted = ['/install.php'];
+  host.engine.containers.get('db')!.deleted = ['/caf\uFFFD.php'];
   host.engine.changes.length = 0;
   expect(await host.call((imports) => imports.previewVolume(ctx, request))).toEqual({
     containers: ['db', 'sidecar'],
@@ -136,7 +136,7 @@ it('names the containers, the original and the warnings in a preview, and change
     warnings: [
       expect.stringContaining('Give your job -v shop_db:'),
       expect.stringMatching(/read Docker's directory of volumes.*: backup$/),
-      expect.stringMatching(/^container db has deleted .*: \/install.php /),
+      expect.stringMatching(/^container db has deleted .*: \/caf.\.php /),
     ],
   });
   expect([host.engine.changes, await host.operations()]).toEqual([[], []]);

@@ -67,11 +67,12 @@ async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
 
 it('takes along the own files of containers, and leaves large ones only by force', async () => {
   const files = new Map([['/app/app.db-wal', 4000]]);
-  cluster.one.engine.containers.get('shop-db')!.written = files;
+  Object.assign(cluster.one.engine.containers.get('shop-db')!, { written: files, deleted: ['/app/install'] });
   cluster.one.engine.containers.get('shop-web')!.written = new Map([['/tmp/film', 2 * 2 ** 30]]);
   await expect(begin()).rejects.toThrow('container shop-web has 2 GiB outside of its mounts');
   await moved({ force: true });
   expect(BOTH.map((name) => cluster.two.engine.containers.get(name)?.written)).toEqual([files, undefined]);
+  expect(cluster.two.engine.containers.get('shop-db')?.deleted).toEqual(['/app/install']);
 });
 
 it('takes along the protection of a project without volumes, there and back', async () => {

@@ -27,12 +27,13 @@ const unprotect = async (host: ImportHost) =>
 it('gives them to each successor before its start', async () => {
   const host = await startWiki();
   host.allowRemovals();
-  appOf(host).written = FILES;
+  const own = { written: FILES, deleted: ['/app/install'] };
+  Object.assign(appOf(host), own);
   for (const command of [protect, unprotect]) {
     const { id } = appOf(host);
     expect(await command(host)).toMatchObject({ state: 'succeeded' });
     expect(appOf(host).id).not.toBe(id);
-    expect(appOf(host)).toMatchObject({ written: FILES, isRunning: true });
+    expect(appOf(host)).toMatchObject({ ...own, isRunning: true });
   }
 });
 

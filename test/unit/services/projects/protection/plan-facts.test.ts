@@ -46,13 +46,13 @@ it("names the paths for the user's own backup, and the containers that read the 
   expect(await linesOf(['app:/index', 'wiki_cache'])).toHaveLength(1);
 });
 
-it('names the deleted files of a container that protect or unprotect would replace', async () => {
+it('names the deleted files that would come back in protect or unprotect', async () => {
   const host = await startWiki();
-  const warning = expect.stringMatching(/^container app has deleted .*: \/srv\/install.php /) as string;
-  host.engine.containers.get('app')!.deleted = ['/srv/install.php'];
+  const warning = expect.stringMatching(/^container app has deleted .*: \/srv\/caf.\.php /) as string;
+  host.engine.containers.get('app')!.deleted = ['/srv/caf\uFFFD.php'];
   expect((await planOf(host)).facts).toContainEqual(['warning', warning]);
   await protect(host);
-  host.engine.containers.get('app')!.deleted = ['/srv/install.php'];
+  host.engine.containers.get('app')!.deleted = ['/srv/caf\uFFFD.php'];
   expect((await host.protections.previewRemoval(ctx, 'wiki')).warnings).toEqual([warning]);
 });
 
