@@ -7,6 +7,7 @@ import type { PoolView } from '../../../src/volumes/pools/pool-service.js';
 import { openebs, openebsOk, rowsIn, untilStatus, withCli } from '../../support/cli.js';
 import { arm, killAt, startCrashHost } from '../../support/crash.js';
 import { exec, execOk, waitFor } from '../../support/exec.js';
+import { repository } from '../../support/lab-seed.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   askAdmin,
@@ -243,6 +244,20 @@ test('after a reboot, pools are mounted before their volumes, and a device is fo
   await waitFor('the image has its blocks again', async () => (await allocatedMib('image')) >= 600, {
     everyMs: 1000,
   });
+});
+
+test('uninstall.sh --purge names the device of a pool, with a command that erases it', async () => {
+  const disk = await Disk.connect('left');
+  const leaving = await startProductHost({ name: 'leaving', bootScript: withCli() });
+  onTestFinished(() => leaving.close());
+  await openebsOk(leaving, `pool create disk --device ${disk.device}`);
+  const printed = await leaving.shellOk(`sh ${repository}/plugin/release/uninstall.sh --purge`);
+  const uuid = (await execOk('blkid', ['-p', '-o', 'value', '-s', 'UUID', disk.device])).trim();
+  expect(printed).toContain(
+    `pool disk keeps its file system. To erase it: wipefs -a /dev/disk/by-uuid/${uuid}`,
+  );
+  // Lab hosts have no udev, which makes that link. The command fails if the device is still mounted.
+  await leaving.shellOk(`wipefs -a ${disk.device}; test ! -e ${STATE}`);
 });
 
 test('a pool waits for its disk, and refuses to choose between the disk and a copy', async () => {

@@ -124,6 +124,21 @@ it('imports several volumes, and touches only the containers that need them', as
   });
 });
 
+it('keeps the own files of each replaced container, and refuses large ones before anything stops', async () => {
+  const host = await start();
+  const containerOf = (name: string) => host.engine.containers.get(name)!;
+  containerOf('sidecar').written = new Map([['/tmp/film', 2 * GIB]]);
+  await expect(importVolume(host, {})).rejects.toThrow('container sidecar has 2 GiB outside of its mounts');
+  expect(host.engine.changes).toEqual([]);
+  const own = (name: string) => ({ written: new Map([[`/${name}.log`, 5]]), deleted: [`/${name}-setup`] });
+  const ids = ['db', 'sidecar'].map((name) => Object.assign(containerOf(name), own(name)).id);
+  expect(await end(host, importVolume(host, {}))).toMatchObject({ state: 'succeeded' });
+  for (const name of ['db', 'sidecar']) {
+    expect(ids).not.toContain(containerOf(name).id);
+    expect(containerOf(name)).toMatchObject(own(name));
+  }
+});
+
 it('names the containers, the original and the warnings in a preview, and changes nothing', async () => {
   const host = await start();
   const request = { volume: 'shop_db', options: {}, recreate: true };
