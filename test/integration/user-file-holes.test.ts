@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { merge } from '../../src/dataplane/user-files/merge.js';
 import { openEntry } from '../../src/dataplane/user-files/open-path.js';
 import { packTree, unpackTree } from '../../src/dataplane/user-files/tree-stream.js';
@@ -66,6 +66,18 @@ it('sends only the data of sparse files, and the copies are equal', async () => 
   await unpack(stream);
   execFileSync('diff', ['-r', 'from', 'to'], { cwd: top });
   expect(fs.statSync(join(top, 'to/middle')).blocks * 512).toBeLessThan(MIB);
+});
+
+it('sends the whole file if the search for its data fails midway', async () => {
+  const path = process.env['PATH'] ?? '';
+  fs.writeFileSync(join(top, 'openebs-mounter'), '#!/bin/sh\necho 0 4096\nexit 1\n', { mode: 0o755 });
+  vi.stubEnv('PATH', `${top}:${path}`);
+  onTestFinished(() => {
+    vi.stubEnv('PATH', path);
+  });
+  writeSparse('from/disk', [0, 20]);
+  await unpack(await pack(true));
+  execFileSync('diff', ['-r', 'from', 'to'], { cwd: top });
 });
 
 it('sends zeros to a host of an earlier version', async () => {

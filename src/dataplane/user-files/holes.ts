@@ -1,7 +1,7 @@
 /** Reads a user's file without its holes. Node cannot find these, so openebs-mounter does. */
 import type { FileHandle } from 'node:fs/promises';
 import { pathOfOpenFile } from '../../lib/untrusted-files.js';
-import { mustRun } from '../command.js';
+import { runCommand } from '../command.js';
 import type { OpenFile } from './open-path.js';
 
 /** Offsets in a file. The end is no part of it. */
@@ -19,8 +19,14 @@ export async function findData(file: OpenFile): Promise<Range[]> {
   const size = Number(file.stats.size);
   if (!hasLargeHoles(file)) return [[0, size]];
   const args = ['find-data', pathOfOpenFile(file.handle)];
-  const printed = await mustRun({ signal: new AbortController().signal }, 'openebs-mounter', args);
-  return Array.from(printed.matchAll(/^(\d+) (\d+)$/gm), ([, start, end]): Range => [
+  const { code, stdout } = await runCommand(
+    { signal: new AbortController().signal },
+    'openebs-mounter',
+    args,
+  );
+  // Some file systems cannot search for data. If the file itself is at fault, reading it reports that.
+  if (code !== 0) return [[0, size]];
+  return Array.from(stdout.matchAll(/^(\d+) (\d+)$/gm), ([, start, end]): Range => [
     Number(start),
     Math.min(Number(end), size),
   ]);
