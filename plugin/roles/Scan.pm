@@ -2,21 +2,21 @@
 package Scan;
 use strict;
 use warnings;
+use BackupFiles;
 use Fcntl qw(O_NONBLOCK O_RDONLY);
 
 my $SQLITE_HEADER = "SQLite format 3\0";
-my $MIN_HOLE_BYTES = 64 * 2**20;
 my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
 
-# Prints one line for each path: its type, its bytes, its files, the bytes in its holes, whether it is
+# Prints one line for each path: its type, its bytes, its files, the bytes in its long holes, whether it is
 # mounted, and in hexadecimal the first file whose name matches $database. A file whose path matches $foreign
-# counts neither for the holes nor as a database.
+# counts neither for the holes nor as a database, and one that matches $excluded does not count for the holes.
 sub scan_all {
-    my ($max_files, $database, $foreign, @paths) = @_;
+    my ($max_files, $database, $foreign, $excluded, @paths) = @_;
     my @mounts = read_mounts();
     for my $path (@paths) {
         my $type = -d $path ? 'directory' : -f _ ? 'file' : 'special';
-        my ($bytes, $files, $hole_bytes, $found) = walk($path, $max_files, qr/$database/, qr/$foreign/s);
+        my ($bytes, $files, $hole_bytes, $found) = walk($path, $max_files, qr/$database/, qr/$foreign/s, qr/$excluded/s);
         $found = $path =~ s{.*/}{}sr if $type eq 'file' && is_sqlite($path);
         my $is_mounted = grep { is_mounted($path, $_) } @mounts;
         print join(' ', $type, $bytes, $files, $hole_bytes, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
@@ -55,21 +55,24 @@ sub is_mounted {
 
 # Visits one level after the other.
 sub walk {
-    my ($top, $max_files, $database, $foreign) = @_;
+    my ($top, $max_files, $database, $foreign, $excluded) = @_;
     my @pending = ($top);
     my ($bytes, $files, $hole_bytes, $found) = (0, 0, 0, '');
     while ($files < $max_files && defined(my $path = shift @pending)) {
-        my $blocks = (lstat $path)[12] // next;
+        my ($size, $blocks) = (lstat $path)[7, 12];
+        next if !defined $blocks;
         $bytes += $blocks * 512;
-        my $unallocated = (-s _ || 0) - $blocks * 512;
-        $hole_bytes += $unallocated if $unallocated >= $MIN_HOLE_BYTES && $path !~ $foreign;
         if (-d _) {
             opendir my $handle, $path or next;
             while (@pending < $max_files && defined(my $name = readdir $handle)) {
                 push @pending, "$path/$name" if $name ne '.' && $name ne '..';
             }
-        } elsif ($found eq '' && -f _ && ($path =~ s{.*/}{}sr) =~ $database && $path !~ $foreign) {
-            $found = $path eq $top ? $path =~ s{.*/}{}sr : substr $path, length($top) + 1;
+        } elsif (-f _ && $path !~ $foreign) {
+            my $name = $path =~ s{.*/}{}sr;
+            $found = $path eq $top ? $name : substr $path, length($top) + 1 if $found eq '' && $name =~ $database;
+            # Compression and short holes save blocks too, but a restore may need these.
+            my $unallocated = $size - $blocks * 512;
+            $hole_bytes += $unallocated if $path !~ $excluded && BackupFiles::has_long_holes($path, $size, $unallocated);
         }
         $files++ if $path ne $top;
     }

@@ -399,13 +399,15 @@ export class ProjectTracker {
 
   /** For the job, Docker would create a local volume that is missing. */
   async #scan(ctx: Ctx, places: readonly Place[]): Promise<ReadonlyMap<string, Scan>> {
-    const { engine, pauses, scan } = this.#deps;
+    const { config, engine, pauses, scan } = this.#deps;
     await pauses.awaitAllUrgent();
     const local = (await engine.list(ctx, 'volumes', { driver: ['local'] })).map(({ Name }) => Name);
     const isMissing = ({ kind, source }: Place) => kind === 'local volume' && !local.includes(source);
+    const separate = places.filter((place) => place.isLeftOut || isBackedUpInPlace(place));
     return scan(
       ctx,
       places.filter((place) => isBackedUpInPlace(place) && !isMissing(place)),
+      [...separate.map(({ source }) => source), config.dataDirectory].filter((one) => one !== undefined),
     );
   }
 

@@ -21,7 +21,7 @@ export interface Scan {
   /** What its files occupy, and their number. The scan ends at `MAX_FILES`. */
   readonly bytes: number;
   readonly files: number;
-  /** What the large sparse files among these have in holes. */
+  /** The bytes in holes, of those files in its backup whose holes are so long that a restore keeps them. */
   readonly holeBytes?: number;
   /** It is the root of a file system, has one below it, or is on a network share. */
   readonly isMounted: boolean;
@@ -31,8 +31,15 @@ export interface Scan {
   readonly omitted?: readonly string[];
 }
 
-/** Scans places, by their sources. One that does not exist is missing from the result. */
-export type Scanner = (ctx: Ctx, places: readonly Place[]) => Promise<ReadonlyMap<string, Scan>>;
+/**
+ * Scans places, by their sources. One that does not exist is missing from the result.
+ * @param excluded the paths that the backup of a place above them leaves out
+ */
+export type Scanner = (
+  ctx: Ctx,
+  places: readonly Place[],
+  excluded: readonly string[],
+) => Promise<ReadonlyMap<string, Scan>>;
 
 /** A scan goes level by level, so it finds a database beside a large library, and ends soon. */
 export const MAX_FILES = 50_000;
@@ -50,7 +57,7 @@ export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, tar
 
 /** @param volumePaths returns where this host has mounted volumes */
 export function createScanner(jobs: Jobs, disk: UserDisk, volumePaths: () => readonly string[]): Scanner {
-  return async (ctx, places) => {
+  return async (ctx, places, excluded) => {
     const scans = new Map<string, Scan>();
     const readable: Place[] = [];
     for (const place of places) {
@@ -58,7 +65,8 @@ export function createScanner(jobs: Jobs, disk: UserDisk, volumePaths: () => rea
       if (type === 'readable') readable.push(place);
       else if (type !== 'missing') scans.set(place.source, { ...NOTHING, type });
     }
-    return new Map([...scans, ...(await scanAll(ctx, guardJobs(jobs, disk), readable, volumePaths()))]);
+    const scanned = await scanAll(ctx, guardJobs(jobs, disk), readable, volumePaths(), excluded);
+    return new Map([...scans, ...scanned]);
   };
 }
 
@@ -85,15 +93,16 @@ async function scanAll(
   jobs: Jobs,
   places: readonly Place[],
   volumePaths: readonly string[],
+  excluded: readonly string[],
 ): Promise<Map<string, Scan>> {
   if (places.length === 0) return new Map();
   // A single file keeps its name, which may show that it is a database.
   const mounts = places.map((place, index) => jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`));
-  const foreign = foreignFilesIn(mounts, volumePaths);
+  const patterns = [DATABASE_FILE, foreignFilesIn(mounts, volumePaths), excludedFilesIn(mounts, excluded)];
   const lines: string[] = [];
   const { code, errors } = await jobs.run(ctx, {
     name: `scan-${randomBytes(6).toString('hex')}`,
-    command: [...PERL, String(MAX_FILES), DATABASE_FILE, foreign, ...mounts.map(({ target }) => target)],
+    command: [...PERL, String(MAX_FILES), ...patterns, ...mounts.map(({ target }) => target)],
     mounts,
     capabilities: ['DAC_OVERRIDE'],
     // It is short, and a command waits for it.
@@ -110,13 +119,26 @@ async function scanAll(
  * one, such as the database of another project, and what the plugin has set aside. No backup of it has them.
  */
 function foreignFilesIn(mounts: readonly JobMount[], volumePaths: readonly string[]): string {
-  const literal = (text: string) => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
   const leftovers = LEFTOVERS.map((glob) => glob.split('*').map(literal).join('[^/]*'));
-  const volumes = mounts.flatMap(({ source, target }) =>
-    volumePaths.filter((one) => one.startsWith(`${source}/`)).map((one) => target + one.slice(source.length)),
-  );
+  const volumes = pathsInJob(mounts, volumePaths);
   const directories = [String.raw`/places/\d+/.+/(${leftovers.join('|')})`, ...volumes.map(literal)];
   return `^(${directories.join('|')})/`;
+}
+
+function excludedFilesIn(mounts: readonly JobMount[], excluded: readonly string[]): string {
+  // An empty list must match nothing.
+  return `^(${['(?!)', ...pathsInJob(mounts, excluded).map(literal)].join('|')})(/|$)`;
+}
+
+/** Returns where the job sees those paths of the host that are below its mounts. */
+function pathsInJob(mounts: readonly JobMount[], paths: readonly string[]): string[] {
+  return mounts.flatMap(({ source, target }) =>
+    paths.filter((one) => one.startsWith(`${source}/`)).map((one) => target + one.slice(source.length)),
+  );
+}
+
+function literal(text: string): string {
+  return text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&');
 }
 
 const PERL = ['perl', '-I/usr/local/lib/openebs', '-MScan', '-e', 'Scan::scan_all(@ARGV)', '--'];

@@ -59,6 +59,8 @@ export class BackupCluster extends UndoCluster {
   readonly files = this.disk.files;
   /** What a scan finds in a path that is no file in `files`. */
   readonly scans = new Map<string, Partial<Scan> | null>();
+  /** The paths in which the last scan was to count no holes. */
+  excludedFromScan: readonly string[] = [];
   /** By host. */
   readonly trackings = new Map<string, Tracking>();
   /** The setting CLUSTER_API. */
@@ -124,12 +126,11 @@ export class BackupCluster extends UndoCluster {
       state: this.memory,
       disk: this.disk,
       directory: this.hosts[node as Node].directory,
-      scanOf: (source) =>
-        this.files.has(source)
-          ? { type: 'file' }
-          : this.scans.get(source) === null
-            ? null
-            : { ...this.scans.get(source) },
+      scanOf: (source, excluded) => {
+        this.excludedFromScan = excluded;
+        if (this.files.has(source)) return { type: 'file' };
+        return this.scans.get(source) === null ? null : { ...this.scans.get(source) };
+      },
     });
     this.trackings.set(node, tracking);
     const summaries = new ProjectSummaries({ node, ownState: this.memory, cache: records.cache });

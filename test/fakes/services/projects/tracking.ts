@@ -32,7 +32,7 @@ export interface TrackedHost {
   /** The state directory. */
   readonly directory: string;
   /** Returns null for a place that does not exist. By default, each is a small directory. */
-  readonly scanOf?: (source: string) => Partial<Scan> | null;
+  readonly scanOf?: (source: string, excluded: readonly string[]) => Partial<Scan> | null;
   readonly sharesEngine?: boolean;
 }
 
@@ -81,11 +81,11 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
       store,
       definitions,
       projectRecords,
-      scan: (_ctx, places) =>
+      scan: (_ctx, places, excluded) =>
         Promise.resolve(
           new Map(
             places.flatMap(({ source }) => {
-              const found = scanOf(source);
+              const found = scanOf(source, excluded);
               return found ? [[source, { ...small, ...found }] as const] : [];
             }),
           ),

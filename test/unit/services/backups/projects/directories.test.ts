@@ -630,6 +630,15 @@ it('gives a directory with large holes its own snapshot, whose tags say how larg
   expect(listed.flatMap((one) => one?.holeBytes ?? [])).toEqual([2 ** 30]);
 });
 
+it('counts no holes for a directory in a place below it that the user has excluded', async () => {
+  const cluster = await start({});
+  cluster.binds.push(`${LIBRARY}/disks`);
+  await cluster.run('one', 'app', 'db');
+  await protect(cluster, { options: { backup: 'daily:1' }, excluded: [`${LIBRARY}/disks`] });
+  await checkOn(cluster, '2026-03-01');
+  expect(cluster.excludedFromScan).toContain(`${LIBRARY}/disks`);
+});
+
 it('saves small directories with one start of restic, and removes them only together', async () => {
   const cluster = await startWithSettings();
   await checkOn(cluster, '2026-03-01');
