@@ -26,9 +26,9 @@ const MAX_LINKS = 40;
 const MAX_LINK_BYTES = 4095;
 
 /**
- * The engine mounts the volumes for each request, follows links, and would empty a volume below a directory.
- * So this skips each path that is behind a link, in a mount, or on the way to a mount. It reads the links
- * from this container, because the one that has deleted the paths may have had others.
+ * Returns the paths that it has not deleted. It throws only after an abort, because a file that comes back is
+ * better than a service that stays down. It stops at the first failure, because each can take a timeout.
+ * @param container its ID, because a name can pass to a container with other mounts
  * @param mountpoints the targets of the container's mounts
  */
 export async function deleteImageFiles(
@@ -37,8 +37,33 @@ export async function deleteImageFiles(
   container: string,
   paths: readonly string[],
   mountpoints: readonly string[],
-): Promise<void> {
-  if (paths.length === 0) return;
+): Promise<string[]> {
+  if (paths.length === 0) return [];
+  const left = new Set(paths);
+  try {
+    for (const path of await findSafePaths(ctx, engine, container, paths, mountpoints)) {
+      await deleteFile(ctx, engine, container, path);
+      left.delete(path);
+    }
+  } catch (err) {
+    if (ctx.signal.aborted) throw err;
+    ctx.log.warn({ container, paths: [...left], err }, 'cannot delete files of the image: they come back');
+  }
+  return [...left];
+}
+
+/**
+ * The engine mounts the volumes for each request, follows links, and would empty a volume below a directory.
+ * So this skips each path that is behind a link, in a mount, or on the way to a mount. It reads the links
+ * from this container, because the one that has deleted the paths may have had others.
+ */
+async function findSafePaths(
+  ctx: Ctx,
+  engine: DockerClient,
+  container: string,
+  paths: readonly string[],
+  mountpoints: readonly string[],
+): Promise<string[]> {
   const links = new Map<string, string | undefined>();
   const readLink: ReadLink = async (path) => {
     if (!links.has(path)) links.set(path, await targetOf(ctx, engine, container, path));
@@ -58,7 +83,7 @@ export async function deleteImageFiles(
         'a deleted file of the image comes back: a mount or link is in the way',
       );
   }
-  for (const path of safe) await deleteFile(ctx, engine, container, path);
+  return safe;
 }
 
 async function targetOf(

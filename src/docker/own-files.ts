@@ -24,7 +24,7 @@ const MAX_BYTES = 2 ** 30;
 const MAX_LIST_BYTES = 8 * 2 ** 20;
 /** Nearly each container changes these. Alone, they are not worth reading all files of its image. */
 const OF_EACH_START = /^(\/var)?\/(run(\/|$)|tmp$)|\/sbin\/docker-init$/;
-/** Hardly any program minds if such a file comes back. */
+/** Hardly any program minds if such a file comes back, so it is not worth a request. */
 const DISPOSABLE = /^(\/var)?\/(run|tmp|cache)\//;
 /** Each takes a request while the container is stopped. A directory with its files counts as one. */
 const MAX_DELETIONS = 100;
@@ -63,13 +63,21 @@ export async function checkOwnFiles(
 
 /** Splits the deleted paths into those that the successor loses too, and the important ones of the rest. */
 function planDeletions(changes: readonly ChangedPath[]): { deleted: string[]; returning: string[] } {
-  const paths = changes.filter(({ isDeleted }) => isDeleted).map(({ path }) => path);
-  const important = paths.filter((path) => !DISPOSABLE.test(path));
-  const deleted = [...important, ...paths.filter((path) => DISPOSABLE.test(path))]
-    // The engine's list has lost the bytes of a name that is not UTF-8.
-    .filter((path) => !path.includes('\uFFFD'))
-    .slice(0, MAX_DELETIONS);
+  // The deletions come after the import, and must not remove what that has written.
+  const occupied = withAncestors(changes.filter(({ isDeleted }) => !isDeleted));
+  const important = changes
+    .filter(({ isDeleted, path }) => isDeleted && !DISPOSABLE.test(path) && !occupied.has(path))
+    .map(({ path }) => path);
+  // The engine's list has lost the bytes of a name that is not UTF-8.
+  const deleted = important.filter((path) => !path.includes('\uFFFD')).slice(0, MAX_DELETIONS);
   return { deleted, returning: important.filter((path) => !deleted.includes(path)) };
+}
+
+function withAncestors(changes: readonly ChangedPath[]): Set<string> {
+  const paths = new Set(changes.map(({ path }) => path));
+  // The loop also visits what it adds.
+  for (const path of paths) paths.add(posix.dirname(path));
+  return paths;
 }
 
 function describeReturning(name: string, paths: readonly string[]): string {
@@ -134,21 +142,33 @@ async function* archiveOf(
     : writeTar([{ name: DELETION_LIST.slice(1), content: deleted.join('\0') }]);
 }
 
-/** Gives the files to a new container. Returns false if that is gone, or has run, and so has newer ones. */
+/**
+ * Gives the files to a new container. Returns false if that is gone, or has run, and so has newer ones.
+ * @param warn gets a text for the user if deleted files come back that the plan could not foresee
+ */
 export async function writeOwnFiles(
   ctx: Ctx,
   engine: DockerClient,
-  container: string,
+  name: string,
   read: () => Promise<AsyncIterable<Buffer> | null>,
+  warn?: (warning: string) => void,
 ): Promise<boolean> {
-  const { Mounts = [], State } = (await engine.inspect(ctx, 'containers', container)) ?? {};
-  if (State === undefined || State.Running || Date.parse(State.FinishedAt) > 0) return false;
+  const inspected = await engine.inspect(ctx, 'containers', name);
+  if (inspected === null) return false;
+  // Another container, with other mounts, can take the name meanwhile.
+  const { Id, Mounts, State } = inspected;
+  if (State.Running || Date.parse(State.FinishedAt) > 0) return false;
   const archive = await read();
   if (archive === null) return true;
   const deleted: string[] = [];
-  await engine.importFiles(ctx, container, takeDeletions(archive, deleted));
+  await engine.importFiles(ctx, Id, takeDeletions(archive, deleted));
   const mountpoints = Mounts.map(({ Destination }) => Destination);
-  await deleteImageFiles(ctx, engine, container, deleted, mountpoints);
+  const left = await deleteImageFiles(ctx, engine, Id, deleted, mountpoints);
+  if (left.length > 0)
+    warn?.(
+      `container ${name} had deleted files of its image, and these have come back: ${plain(few(left, 10))} ` +
+        "(the plugin's log says why). Delete them again, unless they are in a mount or contain one",
+    );
   return true;
 }
 

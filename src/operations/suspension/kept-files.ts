@@ -59,12 +59,14 @@ export class KeptFiles {
   /**
    * Gives them to the successor of a container.
    * @param create returns the ID of the successor, and so does this
+   * @param warn as for `writeOwnFiles`
    */
   async restore(
     ctx: Ctx,
     operation: string,
     { id, name }: SavedContainer,
     create: () => Promise<string>,
+    warn: (warning: string) => void,
   ): Promise<string> {
     const archive = (await this.#namesOf(operation, id)).find((one) => !isUnfinished(one));
     if (archive === undefined) return create();
@@ -75,7 +77,7 @@ export class KeptFiles {
       const successor = await create();
       const read = () => Promise.resolve(chunksOf(file));
       // A prune can remove the successor too, before its start.
-      if (await writeOwnFiles(ctx, this.#engine, name, read))
+      if (await writeOwnFiles(ctx, this.#engine, name, read, warn))
         await rename(file, this.#paths.view(onHost(`${successor}-0.tar`)));
       return successor;
     } catch (cause) {

@@ -95,14 +95,16 @@ export class Restarter {
   async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {
     const { name } = container;
     const create = () => this.#createWithoutFiles(ctx, container);
-    const id = await this.#deps.keptFiles.restore(ctx, this.#operation, container, create);
+    const notes = container.isPruned ? [describeRecreation(name)] : [];
+    const warn = (warning: string) => notes.push(warning);
+    const id = await this.#deps.keptFiles.restore(ctx, this.#operation, container, create, warn);
     const newIds = new Map([[container.id, id]]);
     const containers = this.#stored.record.containers.map((one): SuspendedContainer => {
       if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };
       return { ...one, spec: withNewIds(one.spec, newIds) };
     });
     await this.#stored.update(ctx, { containers });
-    if (container.isPruned) await this.#stored.reportNote(ctx, name, 'recreate', describeRecreation(name));
+    for (const note of notes) await this.#stored.reportNote(ctx, name, 'recreate', note);
   }
 
   /** Returns its ID. */

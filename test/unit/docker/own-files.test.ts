@@ -73,10 +73,13 @@ it('refuses too many files as it does too many bytes', async () => {
   expect((await checkOwnFiles(ctx, engine, container)).excess).toContain('container app has very many files');
 });
 
+const deletionOf = (path: string) => ({ path, isAdded: false, isDeleted: true });
+
 /** Returns what a successor has deleted. It has these symbolic links, and the mounts of `engineWith`. */
 async function deletedInSuccessor(deleted: readonly string[], links: Readonly<Record<string, string>> = {}) {
   const [old, { container, engine }] = [await engineWith([]), await engineWith([])];
-  old.container.deleted = deleted;
+  // Without the mountpoints of the old container, only the check in the successor protects its mounts.
+  vi.spyOn(old.engine, 'changedPaths').mockResolvedValue(deleted.map(deletionOf));
   vi.spyOn(engine, 'fileBytes').mockImplementation((_ctx, _id, path) =>
     Promise.resolve(links[path]?.length ?? 0),
   );
@@ -90,7 +93,7 @@ async function deletedInSuccessor(deleted: readonly string[], links: Readonly<Re
 }
 
 it('deletes in the successor what the container has deleted', async () => {
-  const deleted = ['/first-run', `/${LONG}`, '/var/www/install', '/data2', '/a\nb', '/enabled', '/tmp/build'];
+  const deleted = ['/first-run', `/${LONG}`, '/var/www/install', '/data2', '/a\nb', '/enabled'];
   expect(await deletedInSuccessor(deleted, { '/enabled': '/data' })).toEqual(deleted);
 });
 
@@ -100,20 +103,78 @@ it('deletes nothing behind a link, in a mount, or on the way to one', async () =
   expect(await deletedInSuccessor([...unsafe, '/srv/www/install'], links)).toEqual(['/srv/www/install']);
 });
 
-it('fails after an unknown error, unless the file is gone', async () => {
-  const { container, engine, read } = await engineWith([]);
-  container.deleted = ['/install.php'];
-  const write = () => {
-    vi.spyOn(engine, 'importFiles')
-      .mockImplementationOnce(async (_ctx, _name, archive) => {
-        await buffer(archive);
-      })
+it('spends no request on temporary files and caches', async () => {
+  const { container, read } = await engineWith([]);
+  container.deleted = ['/tmp/build', '/run/lock', '/var/cache/apt'];
+  expect(await read()).toBeNull();
+});
+
+it('deletes no path that has own files', async () => {
+  const files = ['app/a/b', 'config'];
+  const old = await engineWith([], writeTar(files.map((name) => ({ name, content: 'own' }))));
+  vi.spyOn(old.engine, 'changedPaths').mockResolvedValue([
+    ...['/app', '/app/a', '/config', '/conf', '/app/a/old'].map(deletionOf),
+    ...files.map((name) => ({ path: `/${name}`, isAdded: true })),
+  ]);
+  const { container, engine } = await engineWith([]);
+  await writeOwnFiles(ctx, engine, 'app', old.read);
+  expect(container.deleted).toEqual(['/conf', '/app/a/old']);
+  expect(await checkOwnFiles(ctx, old.engine, old.container)).toEqual({});
+});
+
+/** Prepares a successor that has to delete /a, /b and /c. */
+async function successorWithDeletions() {
+  const [old, { container, engine }] = [await engineWith([]), await engineWith([])];
+  old.container.deleted = ['/a', '/b', '/c'];
+  const warn = vi.fn<(warning: string) => void>();
+  const write = (caller = ctx) => writeOwnFiles(caller, engine, 'app', old.read, warn);
+  const importFiles = engine.importFiles.bind(engine);
+  const failSecondDeletion = () =>
+    vi
+      .spyOn(engine, 'importFiles')
+      .mockImplementationOnce(importFiles)
+      .mockImplementationOnce(importFiles)
       .mockRejectedValueOnce(new Error('unknown'));
-    return writeOwnFiles(ctx, engine, 'app', read);
-  };
+  return { container, engine, failSecondDeletion, warn, write };
+}
+
+it('goes on after an unknown error if the file is gone', async () => {
+  const { container, failSecondDeletion, warn, write } = await successorWithDeletions();
+  failSecondDeletion();
   expect(await write()).toBe(true);
-  vi.spyOn(engine, 'readFile').mockResolvedValue(writeTar([{ name: 'install.php', content: '' }]));
-  await expect(write()).rejects.toThrow('unknown');
+  expect(container.deleted).toEqual(['/a', '/c']);
+  expect(warn).not.toHaveBeenCalled();
+});
+
+it('stops at the first failed deletion, and names the files that come back', async () => {
+  const { container, engine, failSecondDeletion, warn, write } = await successorWithDeletions();
+  failSecondDeletion();
+  vi.spyOn(engine, 'readFile').mockResolvedValue(writeTar([{ name: 'b', content: '' }]));
+  expect(await write()).toBe(true);
+  expect(container.deleted).toEqual(['/a']);
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('come back: /b, /c ('));
+});
+
+it('deletes nothing after a failed probe, and fails only after an abort', async () => {
+  const { container, engine, warn, write } = await successorWithDeletions();
+  vi.spyOn(engine, 'fileBytes').mockRejectedValue(new Error('no answer'));
+  expect(await write()).toBe(true);
+  expect(container.deleted).toBeUndefined();
+  expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('come back: /a, /b, /c ('));
+  await expect(write({ ...ctx, signal: AbortSignal.abort() })).rejects.toThrow('no answer');
+});
+
+it('leaves alone a container that takes the name meanwhile', async () => {
+  const { container, engine, write } = await successorWithDeletions();
+  const inspected = await engine.inspect(ctx, 'containers', 'app');
+  Object.assign(container, { name: 'renamed' });
+  engine.containers.delete('app');
+  engine.containers.set('renamed', container);
+  await engine.create(ctx, 'containers', 'app', { Image: 'app', HostConfig: { Binds: ['/srv/a:/a'] } });
+  vi.spyOn(engine, 'inspect').mockResolvedValueOnce(inspected);
+  await write();
+  expect(engine.changes).not.toContain('import files into app');
+  expect(container.deleted).toEqual(['/a', '/b', '/c']);
 });
 
 it('names the deleted files that come back, but no temporary ones', async () => {

@@ -63,6 +63,8 @@ const HOST_POLL_MS = 1000;
 const checkpointShape = z.object({
   /** The files that it could not copy to the new host, with the reasons. */
   uncopied: z.array(z.string()).default([]),
+  /** They name deleted files of images that have come back, and become remarks once the project has moved. */
+  warnings: z.array(z.string()).default([]),
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<ProjectMoveParameters, Checkpoint>;
@@ -264,7 +266,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
     await mountPathsThere(ctx, deps, plan);
     await unpackProject(ctx, engine, withImageIds(definition, imageIds));
-    await sendOwnFiles(ctx, deps, plan);
+    await sendOwnFiles(ctx, deps, plan, operation);
     await startContainers(ctx, engine, definition.containers);
     await mountOnce(ctx, engine, definition);
     const expected = definition.containers.filter(
@@ -281,12 +283,20 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
 }
 
 /** With `force`, the user has agreed to lose those that are too large. */
-async function sendOwnFiles(ctx: Ctx, { engine, hosts }: ProjectDeps, plan: Plan): Promise<void> {
+async function sendOwnFiles(
+  ctx: Ctx,
+  { engine, hosts }: ProjectDeps,
+  plan: Plan,
+  operation: Running,
+): Promise<void> {
+  const warnings: string[] = [];
+  const warn = (warning: string) => warnings.push(warning);
   for (const container of plan.definition.containers) {
     if (plan.force && (await checkOwnFiles(ctx, engine, container)).excess !== undefined) continue;
     const read = () => readOwnFiles(ctx, engine, container.id);
-    await writeOwnFiles(ctx, hosts.engineOf(plan.node), container.name, read);
+    await writeOwnFiles(ctx, hosts.engineOf(plan.node), container.name, read, warn);
   }
+  if (warnings.length > 0) await operation.saveCheckpoint(ctx, { warnings });
 }
 
 async function mountPathsThere(ctx: Ctx, deps: ProjectDeps, { definition, node }: Plan): Promise<void> {
@@ -417,7 +427,9 @@ async function copyDirectories(
   operation: Running,
 ): Promise<string[]> {
   const { definition, directoryCopies = [], node } = plan;
-  const [notes, problems]: [string[], string[]] = [[], []];
+  // A second call of `remark` would replace the warnings.
+  const notes = [...operation.checkpoint().warnings];
+  const problems: string[] = [];
   for (const copy of directoryCopies)
     try {
       await deps.hosts.copyParents(ctx, node, `${copy.path}/.git`);

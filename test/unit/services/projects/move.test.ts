@@ -75,6 +75,14 @@ it('takes along the own files of containers, and leaves large ones only by force
   expect(cluster.two.engine.containers.get('shop-db')?.deleted).toEqual(['/app/install']);
 });
 
+it('succeeds if a deleted file of an image comes back, and names it', async () => {
+  cluster.one.engine.containers.get('shop-db')!.deleted = ['/app/install'];
+  vi.spyOn(cluster.two.engine, 'fileBytes').mockRejectedValue(new AppError('internal', 'it has failed'));
+  const { remarks, state } = await ended(begin());
+  expect(state).toBe('succeeded');
+  expect(remarks.join()).toContain('have come back: /app/install (');
+});
+
 it('takes along the protection of a project without volumes, there and back', async () => {
   const protection = {
     since: '2026-01-01T00:00:00Z',

@@ -76,10 +76,10 @@ it('keeps their archive, and no other one, if a successor does not take them', a
   appOf(host).written = FILES;
   host.engine.containers.get('other')!.written = new Map([['/delivered', 1]]);
   const importFiles = host.engine.importFiles.bind(host.engine);
-  vi.spyOn(host.engine, 'importFiles').mockImplementation((caller, name, archive) =>
-    name === 'app'
+  vi.spyOn(host.engine, 'importFiles').mockImplementation((caller, id, archive) =>
+    id === appOf(host).id
       ? Promise.reject(new AppError('internal', 'it has failed'))
-      : importFiles(caller, name, archive),
+      : importFiles(caller, id, archive),
   );
   const [, named = ''] = /its own files are in (\S+\.tar)/.exec(JSON.stringify(await protect(host))) ?? [];
   const archive = join(host.hosts.one.directory, named);
@@ -87,6 +87,21 @@ it('keeps their archive, and no other one, if a successor does not take them', a
     expect(readdirSync(dirname(archive))).toHaveLength(1);
   });
   expect((await readTar(readFileSync(archive))).map(({ name }) => name)).toEqual(['app/app.db-wal']);
+});
+
+it('starts a successor in which a deletion fails, and names the file', async () => {
+  const host = await startWiki();
+  Object.assign(appOf(host), { written: FILES, deleted: ['/app/install'] });
+  const importFiles = host.engine.importFiles.bind(host.engine);
+  const failure = new AppError('internal', 'it has failed');
+  vi.spyOn(host.engine, 'importFiles').mockImplementationOnce(importFiles).mockRejectedValue(failure);
+  vi.spyOn(host.engine, 'readFile').mockImplementation((_caller, _id, path) =>
+    path === '/app/install' ? Promise.reject(failure) : Promise.resolve(null),
+  );
+  const { remarks, state } = await protect(host);
+  expect(state).toBe('succeeded');
+  expect(remarks.join()).toContain('have come back: /app/install (');
+  expect(appOf(host)).toMatchObject({ written: FILES, isRunning: true });
 });
 
 it('gives none to a read-only container, which has only mountpoints', async () => {
