@@ -5,7 +5,7 @@ import { commandLineOf } from '../../src/lib/remedy.js';
 import { findingCodes } from '../reference/codes.js';
 import { follow, untilFound } from '../remedies/follow.js';
 import { loadRows } from '../remedies/table.js';
-import { sampleOf } from '../support/exhaustive.js';
+import { isExhaustive, sampleOf } from '../support/exhaustive.js';
 
 const rows = await loadRows();
 const POLLING = { timeout: 30_000, interval: 100 };
@@ -37,8 +37,11 @@ describe('the list of codes', () => {
   });
 });
 
-for (const row of sampleOf(rows.filter((one) => 'make' in one)))
-  for (const [index, remedy] of row.remedies.entries())
+// Each case starts whole plugins, so `make test` follows only the first remedy of every eighth row.
+const chosen = rows.filter((one) => 'make' in one).filter((_row, index) => isExhaustive || index % 8 === 0);
+
+for (const row of chosen)
+  for (const [index, remedy] of sampleOf([...row.remedies.entries()]))
     it(`${row.code} ${row.when}: "${remedy}" ends it`, { timeout: 120_000 }, async () => {
       const { hosts, ...choices } = await row.make(remedy);
       const finding = await untilFound(hosts, row.code, POLLING);

@@ -9,7 +9,7 @@ import {
   resticHostOf,
   tagsOf,
 } from '../../../../src/services/backups/format.js';
-import { MAX_BACKUPS } from '../../../../src/services/backups/limits.js';
+import * as limits from '../../../../src/services/backups/limits.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import { buildRestic } from '../../../../src/services/backups/restic/build.js';
 import { lockOwnerOf } from '../../../../src/services/backups/restic/locks.js';
@@ -22,6 +22,7 @@ import { unlessAborted } from '../../../../src/lib/sleep.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import { createLog } from '../../../../src/log.js';
 import { fakeRepository } from '../../../fakes/services/backups/restic.js';
+import { isExhaustive } from '../../../support/exhaustive.js';
 import { stub } from '../../../support/stub.js';
 import { ResticRetries } from '../../../../src/services/backups/restic/retries.js';
 
@@ -355,10 +356,17 @@ describe('snapshots that somebody has added', () => {
   });
 
   it('fail the list if they are too many', async () => {
+    // To parse as many as the real limit takes seconds.
+    if (!isExhaustive) {
+      const lowered = vi.spyOn(limits, 'MAX_BACKUPS', 'get').mockReturnValue(100 as never);
+      onTestFinished(() => {
+        lowered.mockRestore();
+      });
+    }
     const text = JSON.stringify(forged);
     scripts['snapshots'] = () => ({
       code: 0,
-      output: `[${Array(MAX_BACKUPS + 1)
+      output: `[${Array(limits.MAX_BACKUPS + 1)
         .fill(text)
         .join()}]`,
     });

@@ -10,6 +10,7 @@ import { composeUp, protectShop } from '../../../fakes/compose-project.js';
 import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 import { stub } from '../../../support/stub.js';
 
 async function start(): Promise<CopyPlugins> {
@@ -43,20 +44,23 @@ it('clones the present data or a snapshot, and removes all of a copy', async () 
   expect(await stateOf(cluster)).toEqual(before);
 });
 
-it.each([
-  ['--as shop', 'there is a project shop already'],
-  ['--as first', 'copy first exists already'],
-  ['--as ../etc', 'invalid project name'],
-  ['--directory /srv/first/inner', 'belongs to copy first'],
-  ['--directory /srv/shop/inner', 'belongs to project shop'],
-  ['--directory /srv', 'that exists already'],
-  ['--at tuesday', 'tuesday'],
-])('refuses %s, and changes nothing', async (words, error) => {
+it('refuses a wrong name, directory or time, and changes nothing', async () => {
+  const refusals = [
+    ['--as shop', 'there is a project shop already'],
+    ['--as first', 'copy first exists already'],
+    ['--as ../etc', 'invalid project name'],
+    ['--directory /srv/first/inner', 'belongs to copy first'],
+    ['--directory /srv/shop/inner', 'belongs to project shop'],
+    ['--directory /srv', 'that exists already'],
+    ['--at tuesday', 'tuesday'],
+  ] as const;
   const cluster = await start();
   await cluster.openebs('project clone shop --as first');
   const before = await stateOf(cluster);
-  await expect(cluster.openebs(`project clone shop ${words}`)).rejects.toThrow(error);
-  expect(await stateOf(cluster)).toEqual(before);
+  for (const [words, error] of refusals) {
+    await expect(cluster.openebs(`project clone shop ${words}`), words).rejects.toThrow(error);
+    expect(await stateOf(cluster), words).toEqual(before);
+  }
 });
 
 it('only shows the plan of a dry run', async () => {
@@ -99,40 +103,39 @@ describe('the removal', () => {
   });
 });
 
-describe.each<FailPoint>(['after a copy has got its record', 'after a copy has taken its snapshot'])(
-  '%s',
-  (point) => {
-    function at(work: () => Promise<void>): void {
-      hookFailPoints((reached) => (reached === point ? work() : undefined));
-      onTestFinished(() => {
-        hookFailPoints(null);
-      });
-    }
+describe.each(
+  sampleOf<FailPoint>(['after a copy has taken its snapshot', 'after a copy has got its record']),
+)('%s', (point) => {
+  function at(work: () => Promise<void>): void {
+    hookFailPoints((reached) => (reached === point ? work() : undefined));
+    onTestFinished(() => {
+      hookFailPoints(null);
+    });
+  }
 
-    it('an error leaves nothing', async () => {
-      const cluster = await start();
-      const before = await stateOf(cluster);
-      at(() => Promise.reject(new Error('broken')));
-      await expect(cluster.openebs('project clone shop')).rejects.toThrow();
+  it('an error leaves nothing', async () => {
+    const cluster = await start();
+    const before = await stateOf(cluster);
+    at(() => Promise.reject(new Error('broken')));
+    await expect(cluster.openebs('project clone shop')).rejects.toThrow();
+    expect(await stateOf(cluster)).toEqual(before);
+  });
+
+  it('a crash of the plugin leaves nothing once the lease has ended', async () => {
+    const cluster = await start();
+    const before = await stateOf(cluster);
+    at(() => {
+      cluster.plugin('one').die();
+      return new Promise(() => undefined);
+    });
+    await expect(cluster.openebs('project clone shop')).rejects.toThrow();
+    vi.spyOn(Leases.prototype, 'leftMs').mockReturnValue(0);
+    await cluster.restart('one');
+    await eventually(async () => {
       expect(await stateOf(cluster)).toEqual(before);
     });
-
-    it('a crash of the plugin leaves nothing once the lease has ended', async () => {
-      const cluster = await start();
-      const before = await stateOf(cluster);
-      at(() => {
-        cluster.plugin('one').die();
-        return new Promise(() => undefined);
-      });
-      await expect(cluster.openebs('project clone shop')).rejects.toThrow();
-      vi.spyOn(Leases.prototype, 'leftMs').mockReturnValue(0);
-      await cluster.restart('one');
-      await eventually(async () => {
-        expect(await stateOf(cluster)).toEqual(before);
-      });
-    });
-  },
-);
+  });
+});
 
 it('lets one command at a time update a project', () => {
   const leases = new Leases();

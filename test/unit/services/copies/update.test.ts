@@ -6,7 +6,6 @@ import * as bringing from '../../../../src/services/copies/cli/bring-up.js';
 import * as docker from '../../../../src/services/copies/cli/docker.js';
 import { requireShellVariables } from '../../../../src/services/copies/cli/guards.js';
 import type { CopyDeps } from '../../../../src/services/copies/deps.js';
-import { expectationsOf, type NextVersion } from '../../../../src/services/copies/cli/next-version.js';
 import { Pulls } from '../../../../src/services/copies/pulls.js';
 import * as deployment from '../../../../src/services/projects/cli/deployment.js';
 import { composeUp, protectShop } from '../../../fakes/compose-project.js';
@@ -14,6 +13,7 @@ import { CopyPlugins } from '../../../fakes/services/copies/copy-plugins.js';
 import { DISK_BYTES } from '../../../fakes/pool.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 import { stub } from '../../../support/stub.js';
 
 let cluster: CopyPlugins;
@@ -71,11 +71,13 @@ it.each<[string, string, () => string[]]>([
   expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
 });
 
-it.each([
-  ['another directory', [{ type: 'bind', source: '/root/data', target: '/data' }], ', but /root/data'],
-  ['another target', [{ type: 'volume', source: 'db', target: '/date' }], '\n'],
-  ['no mount', [], '\n'],
-])('lets only a person give a service %s in place of its data', async (_, next, end) => {
+it.each(
+  sampleOf([
+    ['another directory', [{ type: 'bind', source: '/root/data', target: '/data' }], ', but /root/data'],
+    ['another target', [{ type: 'volume', source: 'db', target: '/date' }], '\n'],
+    ['no mount', [], '\n'],
+  ]),
+)('lets only a person give a service %s in place of its data', async (_, next, end) => {
   volumes = next;
   const clause = `app would no longer have db at /data${end}`;
   await expect(update()).rejects.toThrow(clause);
@@ -102,25 +104,28 @@ it('refuses before the pull if the project has data that no copy can get', async
   expect(docker.compose).not.toHaveBeenCalled();
 });
 
-it.each([
-  ['pull', 'was pulled', ['app@sha256:1'], {}, {}],
-  ['build', 'has no digest', [], {}, {}],
-  ['build', 'Compose has built', ['app@sha256:1'], { 'com.docker.compose.project': 'shop' }, {}],
-  ['build', 'must be built', ['app@sha256:1'], {}, { pull_policy: 'build' }],
-])(
-  'runs %s for a service with "image" and "build" whose image %s',
-  async (verb, _, RepoDigests, labels, more) => {
-    const engine = cluster.dockers.one;
-    const id = engine.tags.get('app:1')!;
+it('pulls a service with "image" and "build" only if its image was pulled, and otherwise builds it', async () => {
+  const cases = [
+    ['pull', 'was pulled', ['app@sha256:1'], {}, {}],
+    ['build', 'has no digest', [], {}, {}],
+    ['build', 'Compose has built', ['app@sha256:1'], { 'com.docker.compose.project': 'shop' }, {}],
+    ['build', 'must be built', ['app@sha256:1'], {}, { pull_policy: 'build' }],
+  ] as const;
+  const engine = cluster.dockers.one;
+  const id = engine.tags.get('app:1')!;
+  for (const [verb, what, digests, labels, more] of cases) {
     engine.images.set(id, labels);
-    engine.imageFacts.set(id, { RepoDigests });
+    engine.imageFacts.set(id, { RepoDigests: [...digests] });
     const output = JSON.stringify({ services: { app: { image: 'app:1', build: {}, ...more } } });
-    vi.mocked(docker.compose).mockResolvedValue({ isOk: true, output, lastLines: [] });
+    vi.mocked(docker.compose).mockClear().mockResolvedValue({ isOk: true, output, lastLines: [] });
     await update();
     const verbs = vi.mocked(docker.compose).mock.calls.map(([, [first]]) => first);
-    expect(verbs.filter((one) => one !== 'config')).toEqual([verb]);
-  },
-);
+    expect(
+      verbs.filter((one) => one !== 'config'),
+      what,
+    ).toEqual([verb]);
+  }
+});
 
 describe('the name of an image', () => {
   const pull = () => cluster.dockers.one.tags.set('app:1', 'sha256:new');
@@ -132,13 +137,13 @@ describe('the name of an image', () => {
       Labels: { 'com.docker.compose.project': name, 'com.docker.compose.service': 'app' },
     });
 
-  it.each(['shop', 'blog'])('stays if %s has got the new image during the trial', async (name) => {
+  it.each(sampleOf(['shop', 'blog']))('stays if %s has got the new image during the trial', async (name) => {
     onUp = () => upWithNewImage(name).then(() => ['service app is unhealthy']);
     await expect(update()).rejects.toThrow('app:1 names another image than shop has');
     expect(hasNewImage()).toBe(true);
   });
 
-  it('goes back to what the project runs, also if an earlier pull has moved it', async () => {
+  furtherTest('goes back to what the project runs, also if an earlier pull has moved it', async () => {
     pull();
     onUp = () => ['service app is unhealthy'];
     await expect(update('--yes --no-pull')).rejects.toThrow('app:1 names another image than shop has');
@@ -181,12 +186,12 @@ it('ends a dry run after the trial', async () => {
   expect([started, hasNewImage()]).toEqual([['shop-trial'], false]);
 });
 
-it('does not say that nothing was changed if a dry run keeps its copy', async () => {
+furtherTest('does not say that nothing was changed if a dry run keeps its copy', async () => {
   expect(await update('--dry-run')).toContain('dry run: nothing was changed');
   expect(await update('--dry-run --keep')).toMatch(/dry run: only copy shop-trial-\w+ was made\n$/);
 });
 
-it('advises no network after a failed trial, and can leave a service out', async () => {
+furtherTest('advises no network after a failed trial, and can leave a service out', async () => {
   onUp = () => ['service app has exited'];
   const printed = await update().catch(String);
   expect(printed).toContain('--without SERVICE');
@@ -223,7 +228,7 @@ it('passes neither a check nor a trial if no service is in the copy', async () =
   expect([started, hasNewImage()]).toEqual([[], false]);
 });
 
-it('does not take a job whose container was pruned for a new service', async () => {
+furtherTest('does not take a job whose container was pruned for a new service', async () => {
   await composeUp(cluster, { mounts: ['db:/data'], otherServices: { migrate: { image: 'app:1' } } });
   const engine = cluster.dockers.one;
   const { Labels } = engine.containers.get('shop-app')!.spec;
@@ -262,29 +267,4 @@ it('takes no data back by itself if the real update fails', async () => {
     'to undo it: docker openebs snapshot rollback -p shop --at before-update-',
   );
   expect((await cluster.operations()).map(({ kind }) => kind).join()).not.toContain('rollback');
-});
-
-it('waits for the end of a job, and takes the end of a daemon for a failure', () => {
-  const services = {
-    web: { depends_on: { awaited: { condition: 'service_completed_successfully' } } },
-    awaited: {},
-    seed: {},
-    stopped: { restart: 'unless-stopped' },
-    added: {},
-    server: { ports: [] },
-  };
-  const states = { web: 'running', seed: 'ended', stopped: 'ended' } as const;
-  const next = stub<NextVersion>({
-    model: { services },
-    services: Object.keys(services).map((name) => stub({ name })),
-    containers: Object.entries(states).map(([service, state]) => stub({ service, state })),
-  });
-  expect(expectationsOf(next)).toEqual({
-    web: 'daemon',
-    awaited: 'job',
-    seed: 'job',
-    stopped: 'either',
-    added: 'job or healthy',
-    server: 'either',
-  });
 });

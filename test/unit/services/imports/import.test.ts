@@ -13,6 +13,7 @@ import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-
 import { DISK_BYTES } from '../../../fakes/pool.js';
 import { HIDING_PLACE } from '../../../fakes/services/imports/directories.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const GIB = 2 ** 30;
 const COMPOSE = 'com.docker.compose';
@@ -248,27 +249,30 @@ it.each([
   await expectImported(host, 'newer');
 });
 
-it('has a change that keeps the size and the time of its file', async () => {
+furtherTest('has a change that keeps the size and the time of its file', async () => {
   const host = await start();
   after(host, 'copy', 1, () => void host.engine.directories.set(directoryOf('shop_db'), 'DB'));
   await end(host, importShop(host));
   await expectImported(host, 'DB');
 });
 
-it('has what a container writes while it stops, also if it has started just before the rename', async () => {
-  const host = await start();
-  const { engine } = host;
-  after(host, 'setAside', 1, () => {
-    engine.containers.get('db')!.isRunning = true;
-    engine.onChange = (change) => {
-      if (change.startsWith('stop') && engine.containers.get('db')?.isRunning === true)
-        engine.directories.set(directoryOf('shop_db-original'), 'last words');
-    };
-    return undefined;
-  });
-  await end(host, importShop(host));
-  await expectImported(host, 'last words');
-});
+furtherTest(
+  'has what a container writes while it stops, also if it has started just before the rename',
+  async () => {
+    const host = await start();
+    const { engine } = host;
+    after(host, 'setAside', 1, () => {
+      engine.containers.get('db')!.isRunning = true;
+      engine.onChange = (change) => {
+        if (change.startsWith('stop') && engine.containers.get('db')?.isRunning === true)
+          engine.directories.set(directoryOf('shop_db-original'), 'last words');
+      };
+      return undefined;
+    });
+    await end(host, importShop(host));
+    await expectImported(host, 'last words');
+  },
+);
 
 it('syncs the removal of the local volumes before containers can use the new ones', async () => {
   const host = await start();
@@ -310,12 +314,14 @@ it('fails if the files keep changing', async () => {
   expect(await host.read('log')).toBeNull();
 });
 
-it.each([
-  ['copy', 2],
-  ['compare', 2],
-  ['setAside', 1],
-  ['compare', 4],
-] as const)('leaves everything as it was if %s number %i fails', async (job, count) => {
+it.each(
+  sampleOf([
+    ['compare', 4],
+    ['copy', 2],
+    ['compare', 2],
+    ['setAside', 1],
+  ] as const),
+)('leaves everything as it was if %s number %i fails', async (job, count) => {
   const host = await start();
   const { id } = host.engine.containers.get('db')!;
   after(host, job, count, fail);
@@ -394,26 +400,28 @@ async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {
   return (await host.ended({ id: begun.operation })).state;
 }
 
-it.each<FailPoint>([
-  'after populating has created its volume',
-  'after import: copying the files',
-  'after a container has stopped',
-  'after import has created a volume for the original',
-  'after import has set the original aside',
-  'after import has removed a container',
-  'after import has removed the local volume',
-  'before populating opens its volume',
-  'after import: replacing the volumes',
-  'after a container was recreated',
-  'after a container has started',
-  'after import: finishing',
-])('finishes after a crash %s', async (point) => {
+it.each(
+  sampleOf<FailPoint>([
+    'after populating has created its volume',
+    'after import: copying the files',
+    'after a container has stopped',
+    'after import has created a volume for the original',
+    'after import has set the original aside',
+    'after import has removed a container',
+    'after import has removed the local volume',
+    'before populating opens its volume',
+    'after import: replacing the volumes',
+    'after a container was recreated',
+    'after a container has started',
+    'after import: finishing',
+  ]),
+)('finishes after a crash %s', async (point) => {
   const host = await start();
   expect(await dieAt(host, point)).toBe('succeeded');
   await expectImported(host);
 });
 
-it.each<FailPoint>(['after import has put the original back', 'after populating was undone'])(
+it.each(sampleOf<FailPoint>(['after import has put the original back', 'after populating was undone']))(
   'undoes a failure after a crash %s',
   async (point) => {
     const host = await start();
@@ -435,16 +443,18 @@ async function interrupt(host: ImportHost, point: FailPoint, act: () => unknown)
 
 const removeOriginal = ({ engine }: ImportHost) => engine.remove(ctx, 'volumes', 'shop_db-original');
 
-it.each<[string, (host: ImportHost) => unknown]>([
-  ['nothing', () => undefined],
-  ['a volume with its name', ({ engine }) => engine.create(ctx, 'volumes', 'shop_db-original', {})],
-  [
-    'an empty directory in its old place',
-    ({ engine }) => {
-      engine.putAnother(directoryOf('shop_db'), '');
-    },
-  ],
-])('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
+it.each(
+  sampleOf<[string, (host: ImportHost) => unknown]>([
+    ['nothing', () => undefined],
+    ['a volume with its name', ({ engine }) => engine.create(ctx, 'volumes', 'shop_db-original', {})],
+    [
+      'an empty directory in its old place',
+      ({ engine }) => {
+        engine.putAnother(directoryOf('shop_db'), '');
+      },
+    ],
+  ]),
+)('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
   const host = await start();
   const { id, state, remarks } = await interrupt(
     host,
@@ -512,7 +522,7 @@ it('never advises a command that would remove the local volume', async () => {
   expect(String(refusal)).toContain('run "docker openebs volume rm shop_db"');
 });
 
-it.each<FailPoint>(['after import: measuring the files', 'after import: copying the files'])(
+it.each(sampleOf<FailPoint>(['after import: measuring the files', 'after import: copying the files']))(
   'fails if the source is no longer mounted after a restart %s',
   async (point) => {
     const host = await start();
@@ -534,7 +544,7 @@ it('refuses a local volume with another file system in it', async () => {
   await expectUnchanged(host);
 });
 
-it.each(['succeeded', 'failed'])(
+it.each(sampleOf(['succeeded', 'failed']))(
   'brings back running containers and networks that a prune took, when it has %s',
   async (state) => {
     const host = await start();

@@ -24,6 +24,7 @@ import { fakeRepository, recordRepository } from '../../../../fakes/services/bac
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
+import { sampleOf } from '../../../../support/exhaustive.js';
 
 const OFFEN = 'docker-volume-backup.';
 const STOP_AND_DUMP = {
@@ -403,13 +404,15 @@ it('keeps the mounted files of a project that is down, and says which files it n
   expect(cluster.restic.stored.at(-1)?.files).toHaveProperty(['/files/srv/shop/nginx.conf']);
 });
 
-it.each<FailPoint>([
-  'before backup snapshot',
-  'before snapshot capture',
-  'after private snapshot',
-  'after volume upload',
-  'before backup report',
-])('begins again after a crash %s, and the containers run', async (point) => {
+it.each(
+  sampleOf<FailPoint>([
+    'before backup snapshot',
+    'before snapshot capture',
+    'after private snapshot',
+    'after volume upload',
+    'before backup report',
+  ]),
+)('begins again after a crash %s, and the containers run', async (point) => {
   const cluster = await start(STOP_AND_DUMP);
   cluster.hosts.one.atPoint = (at) => at === point;
   const begun = await cluster.begin('db');

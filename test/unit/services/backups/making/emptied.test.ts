@@ -1,6 +1,7 @@
 /** The volume `db` belongs to no project, and loses its files. */
 import { expect, it } from 'vitest';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import { furtherTest } from '../../../../support/exhaustive.js';
 
 const ROWS = 'x'.repeat(100_000);
 
@@ -49,7 +50,7 @@ it('says so by schedule, although only a backup by hand has the files', async ()
   expect(await restored(hosts)).toBe(ROWS);
 });
 
-it('takes the newest backup again when the files are back', async () => {
+furtherTest('takes the newest backup again when the files are back', async () => {
   const hosts = await start();
   await hosts.openebs('backup create db');
   await hosts.write('db', `${ROWS}y`);
@@ -58,7 +59,7 @@ it('takes the newest backup again when the files are back', async () => {
   expect(await restored(hosts)).toBe(`${ROWS}y`);
 });
 
-it('says nothing about a queue', async () => {
+furtherTest('says nothing about a queue', async () => {
   const hosts = await start();
   await hosts.openebs('backup release db --always');
   expect(await hosts.openebs('backup create db')).not.toContain('shrunk');

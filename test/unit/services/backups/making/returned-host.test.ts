@@ -10,6 +10,7 @@ import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins
 import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
 import type { Node } from '../../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 import { stub } from '../../../../support/stub.js';
 
 const MEDIA = '/srv/media';
@@ -97,15 +98,18 @@ it('makes and removes no backup of what the survivor has restored, and says why'
   expect(ownersOf(hosts)).toEqual(['two']);
 });
 
-it('goes on with its backups if the user removes the containers of the survivor instead', async () => {
-  const hosts = await start();
-  await whileAway('one', hosts, () => restoreOn('two', hosts));
-  await down('two', hosts);
-  expect(await backsUp(hosts)).toBe(true);
-  await hosts.openebs('backup create -p shop');
-});
+furtherTest(
+  'goes on with its backups if the user removes the containers of the survivor instead',
+  async () => {
+    const hosts = await start();
+    await whileAway('one', hosts, () => restoreOn('two', hosts));
+    await down('two', hosts);
+    expect(await backsUp(hosts)).toBe(true);
+    await hosts.openebs('backup create -p shop');
+  },
+);
 
-it('takes the project back when the survivor is lost in turn', async () => {
+furtherTest('takes the project back when the survivor is lost in turn', async () => {
   const hosts = await start();
   await whileAway('one', hosts, () => restoreOn('two', hosts));
   await down('one', hosts);
@@ -123,10 +127,12 @@ it('a test of the restore beside the running original ends no backups', async ()
   await hosts.openebs('backup create -p shop');
 });
 
-it.each([
-  ['a directory', DIRECTORY, 'backup create -p shop'],
-  ['a volume', ['db:/data', ...DIRECTORY], 'backup create db'],
-])('learns from the repository of a recovery that it has missed, with %s', async (_, mounts, create) => {
+it.each(
+  sampleOf([
+    ['a directory', DIRECTORY, 'backup create -p shop'],
+    ['a volume', ['db:/data', ...DIRECTORY], 'backup create db'],
+  ]),
+)('learns from the repository of a recovery that it has missed, with %s', async (_, mounts, create) => {
   const hosts = await start(mounts);
   await hosts.create('one', 'notes', 'data', {});
   // These backups stand for those of the survivor.
@@ -152,7 +158,7 @@ it.each([
   expect(await backsUp(hosts)).toBe(true);
 });
 
-it('forgets a recovery once it has made newer backups, also while a host is missing', async () => {
+furtherTest('forgets a recovery once it has made newer backups, also while a host is missing', async () => {
   const hosts = await start();
   setIncarnation(hosts, 'one', 1);
   hosts.passHours(1);

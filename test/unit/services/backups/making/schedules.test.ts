@@ -21,6 +21,7 @@ import {
 import { NODES } from '../../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest } from '../../../../support/exhaustive.js';
 import { stub } from '../../../../support/stub.js';
 import { knownDefault } from '../../../../../src/services/backups/records.js';
 import { backupFields, withSummary } from '../../../../../src/services/backups/volume-fields.js';
@@ -179,7 +180,7 @@ async function startShop(backup: string): Promise<BackupCluster> {
   return cluster;
 }
 
-it('comes to rest if the hosts of a project have different clocks', async () => {
+furtherTest('comes to rest if the hosts of a project have different clocks', async () => {
   const cluster = await startShop('daily:3');
   const clocks = { one: '2026-03-01T01:00:00Z', two: '2026-03-02T02:00:00Z' };
   cluster.restic.now = () => new Date('2026-03-09');
@@ -403,7 +404,7 @@ it('keeps and reports the backup from before a volume has shrunk, until the user
   expect(await problemsOf(cluster)).toEqual([]);
 });
 
-it('announces each drop, and keeps the record of a volume small', async () => {
+furtherTest('announces each drop, and keeps the record of a volume small', async () => {
   const cluster = await start('daily:1');
   for (const month of [1, 2, 3, 4, 5, 6]) {
     vi.setSystemTime(`2026-0${String(month)}-01T01:00:00Z`);

@@ -5,6 +5,7 @@ import { sharedPrefixOf } from '../../../../../src/services/backups/restic/share
 import { summaryOf } from '../../../../../src/services/backups/volume-fields.js';
 import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import { furtherTest } from '../../../../support/exhaustive.js';
 
 const NAMES = Array.from({ length: 9 }, (_, index) => `part${String(index)}`);
 
@@ -49,7 +50,7 @@ it('keeps giving a volume its own snapshot once it has one, which plain restic t
   expect(snapshotsOf(hosts)).toEqual(['part0', NAMES.slice(1).join(' '), 'part0']);
 });
 
-it('saves them one by one if they fail together', async () => {
+furtherTest('saves them one by one if they fail together', async () => {
   const hosts = await start();
   vi.spyOn(hosts.restic, 'backupTogether').mockRejectedValue(new RepositoryError('failed', 'it has crashed'));
   await hosts.openebs('backup create --project shop');

@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { composeUp, protectShop } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
 import { fakeCompose } from '../../../../fakes/services/copies/copy-plugins.js';
+import { furtherTest } from '../../../../support/exhaustive.js';
 
 const NO_ROOM = 'too little free space for a temporary copy';
 
@@ -61,7 +62,7 @@ it('needs no room for the holes of a volume', async () => {
   expect([...cluster.restic.directories.keys()].filter((one) => one.includes('/copy-'))).toHaveLength(1);
 });
 
-it('estimates by the backup alone if the disk of a volume is lost', async () => {
+furtherTest('estimates by the backup alone if the disk of a volume is lost', async () => {
   const { cluster } = await start();
   fakeCompose();
   vi.spyOn(cluster.hosts.one.plane.pool, 'allocatedBytes').mockRejectedValue(new Error('input/output error'));
@@ -71,7 +72,7 @@ it('estimates by the backup alone if the disk of a volume is lost', async () => 
   await expect(cluster.openebs('project clone shop --as large --repo main')).rejects.toThrow(NO_ROOM);
 });
 
-it('needs no room for the holes of a directory', async () => {
+furtherTest('needs no room for the holes of a directory', async () => {
   const { cluster } = await start();
   fakeCompose();
   await composeUp(cluster, { mounts: ['db:/data', '/srv/images:/images'] });

@@ -19,6 +19,7 @@ import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 import { stub } from '../../../../support/stub.js';
 
 const LIBRARY = '/srv/shop/library';
@@ -132,13 +133,16 @@ it('keeps the whole run that was last rehearsed until a later one is, and all wh
   expect(daysOfAll(cluster)).toEqual(Array(3).fill('05 06 07'));
 });
 
-it('lets the backups of a project expire that has never run in a rehearsal that nobody has asked for', async () => {
-  const cluster = await start({});
-  await protect(cluster, { options: { backup: 'daily:1' } });
-  await report(cluster, { rehearsalFailure: { at: new Date().toISOString(), reason: 'no network' } });
-  await checkOn(cluster, '2026-03-01', '2026-03-02');
-  expect(daysOfAll(cluster)).toEqual(Array(3).fill('02'));
-});
+furtherTest(
+  'lets the backups of a project expire that has never run in a rehearsal that nobody has asked for',
+  async () => {
+    const cluster = await start({});
+    await protect(cluster, { options: { backup: 'daily:1' } });
+    await report(cluster, { rehearsalFailure: { at: new Date().toISOString(), reason: 'no network' } });
+    await checkOn(cluster, '2026-03-01', '2026-03-02');
+    expect(daysOfAll(cluster)).toEqual(Array(3).fill('02'));
+  },
+);
 
 it('keeps the directories of the run whose volume was last verified', async () => {
   const cluster = await start({ backup: 'daily:1' });
@@ -151,7 +155,7 @@ it('keeps the directories of the run whose volume was last verified', async () =
   expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 03'));
 });
 
-it('reports that the old backups of a project without volumes cannot be removed', async () => {
+furtherTest('reports that the old backups of a project without volumes cannot be removed', async () => {
   const cluster = await start({});
   await protect(cluster, { options: { backup: 'daily:1' }, excluded: ['db'] });
   cluster.restic.before = (method) => {
@@ -238,10 +242,12 @@ it('follows a move with one backup, which replaces that of the day', async () =>
   );
 });
 
-it.each([
-  ['its directory', 2],
-  ['its files', 3],
-])('restores no part of a run in which %s could not be saved', async (_, failing) => {
+it.each(
+  sampleOf([
+    ['its directory', 2],
+    ['its files', 3],
+  ]),
+)('restores no part of a run in which %s could not be saved', async (_, failing) => {
   const cluster = await start({});
   vi.setSystemTime('2026-03-01T01:00:00Z');
   await cluster.backUp('shop', { type: 'project' });
@@ -272,7 +278,7 @@ async function backUpAt(cluster: BackupCluster, day: string) {
   return cluster.backUp('shop', { type: 'project' });
 }
 
-it.each(['/srv', `${LIBRARY}/films`])(
+it.each(sampleOf(['/srv', `${LIBRARY}/films`]))(
   'saves no directory while the disk at %s is absent, until the user accepts that',
   async (disk) => {
     const cluster = await start({});
@@ -630,7 +636,7 @@ it('gives a directory with large holes its own snapshot, whose tags say how larg
   expect(listed.flatMap((one) => one?.holeBytes ?? [])).toEqual([2 ** 30]);
 });
 
-it('counts no holes for a directory in a place below it that the user has excluded', async () => {
+furtherTest('counts no holes for a directory in a place below it that the user has excluded', async () => {
   const cluster = await start({});
   cluster.binds.push(`${LIBRARY}/disks`);
   await cluster.run('one', 'app', 'db');
@@ -667,7 +673,7 @@ it('saves the other small directories if one of them cannot be read', async () =
   expect(cluster.reported).toEqual([expect.stringContaining('not /srv/shop/b: a file is unreadable')]);
 });
 
-it('follows the rollback of a project that has only the schedule of its volume, once', async () => {
+furtherTest('follows the rollback of a project that has only the schedule of its volume, once', async () => {
   const cluster = await start({ backup: 'daily:3' });
   await checkOn(cluster, '2026-03-01', '2026-03-02');
   vi.setSystemTime('2026-03-02T02:00:00Z');
@@ -687,7 +693,7 @@ it.each([
   expect(cluster.restic.stored.map(({ backup }) => backup.health)).toEqual(Array(3).fill(health));
 });
 
-it('restores the files of all of 40 directories that were emptied at once', async () => {
+furtherTest('restores the files of all of 40 directories that were emptied at once', async () => {
   const cluster = await start({});
   const many = Array.from({ length: 40 }, (_, index) => `/srv/shop/data${String(index)}`);
   cluster.binds.splice(0, 1, ...many);

@@ -5,6 +5,7 @@ import { type Repository, RepositoryError } from '../../../../../src/services/ba
 import { composeUp, createProjectVolume } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const MEDIA = '/srv/media';
 const PROTECT = `project protect shop --keep ${MEDIA} -o backup=daily:2 -o backup-repo=main,s3 -o backup-verify=none`;
@@ -68,10 +69,12 @@ it('backs up into both, keeps the schedule in each, and then rests', async () =>
   expect(await hosts.openebs('backup ls --repo s3 --all --why')).not.toContain('no schedule');
 });
 
-it.each([
-  ['main', 's3'],
-  ['s3', 'main'],
-])('reports that %s fails, goes on with %s, and ends the report by its remedy', async (failing, other) => {
+it.each(
+  sampleOf([
+    ['main', 's3'],
+    ['s3', 'main'],
+  ]),
+)('reports that %s fails, goes on with %s, and ends the report by its remedy', async (failing, other) => {
   const hosts = await start();
   const mend = breakRepository(hosts, failing);
   await passDays(hosts, 1, 1, 1);
@@ -140,7 +143,7 @@ it('does not take a rehearsal from the second one for a proof of the first', asy
   expect((await hosts.findings()).map(({ code }) => code)).toContain('verification-failed');
 });
 
-it('takes no backup by hand for a part of the scheduled round', async () => {
+furtherTest('takes no backup by hand for a part of the scheduled round', async () => {
   const hosts = await start();
   hosts.passHours(0.1);
   await hosts.openebs('backup create --project shop --repo s3');
@@ -189,8 +192,8 @@ const ORDERS = [
   ['s3', 'main'],
 ] as const;
 
-describe.each(ORDERS)('while %s hangs', (hanging, other) => {
-  it.each(['schedule', 'hand'])(`${other} gets its backup by %s`, async (way) => {
+describe.each(sampleOf(ORDERS))('while %s hangs', (hanging, other) => {
+  it.each(sampleOf(['schedule', 'hand']))(`${other} gets its backup by %s`, async (way) => {
     const hosts = await start();
     const end = hangIn(hosts, hanging, 'backup');
     const running = way === 'hand' ? hosts.openebs('backup create --project shop') : passDays(hosts, 1);
@@ -213,26 +216,31 @@ describe.each(ORDERS)('while %s hangs', (hanging, other) => {
   });
 });
 
-it('restores from the first one although the second has begun the round earlier, and ended it later', async () => {
-  const hosts = await start();
-  hosts.passHours(1);
-  const [uploading, end] = [Promise.withResolvers<undefined>(), hangIn(hosts, 's3', 'backup')];
-  const backUp = hosts.restic.backup.bind(hosts.restic);
-  hosts.restic.backup = (...all) => {
-    uploading.resolve(undefined);
-    return backUp(...all);
-  };
-  const slow = hosts.openebs('backup create --project shop --repo s3');
-  await uploading.promise;
-  hosts.passHours(0.01);
-  await hosts.openebs('backup create --project shop --repo main');
-  hosts.passHours(0.1);
-  end();
-  await slow;
-  expect(await hosts.openebs('backup restore --project shop --dry-run')).toContain('To take that: --repo s3');
-});
+furtherTest(
+  'restores from the first one although the second has begun the round earlier, and ended it later',
+  async () => {
+    const hosts = await start();
+    hosts.passHours(1);
+    const [uploading, end] = [Promise.withResolvers<undefined>(), hangIn(hosts, 's3', 'backup')];
+    const backUp = hosts.restic.backup.bind(hosts.restic);
+    hosts.restic.backup = (...all) => {
+      uploading.resolve(undefined);
+      return backUp(...all);
+    };
+    const slow = hosts.openebs('backup create --project shop --repo s3');
+    await uploading.promise;
+    hosts.passHours(0.01);
+    await hosts.openebs('backup create --project shop --repo main');
+    hosts.passHours(0.1);
+    end();
+    await slow;
+    expect(await hosts.openebs('backup restore --project shop --dry-run')).toContain(
+      'To take that: --repo s3',
+    );
+  },
+);
 
-it('begins the second repository while `project protect` waits for the first', async () => {
+furtherTest('begins the second repository while `project protect` waits for the first', async () => {
   const hosts = await startUnprotected();
   const end = hangIn(hosts, 'main', 'backup');
   const protecting = hosts.openebs(PROTECT);
@@ -265,25 +273,28 @@ it('starts no database while the run for the other repository reads its files', 
   expect(new Set(hosts.restic.stored.map(({ backup }) => backup.health))).toEqual(new Set(['working']));
 });
 
-it('lets a run that was canceled start the database before the other one stops it again', async () => {
-  const hosts = await start({ database: 'PG_VERSION' });
-  const backUp = hosts.restic.backup.bind(hosts.restic);
-  const seen: unknown[] = [];
-  const reading = Promise.withResolvers<string>();
-  const docker = hosts.dockers.one;
-  const startContainer = docker.startContainer.bind(docker);
-  docker.startContainer = (...all) => sleep(150).then(() => startContainer(...all));
-  hosts.restic.backup = async (ctx, repository, request) => {
-    if (request.live?.mount.source !== MEDIA) return backUp(ctx, repository, request);
-    seen.push(isRunning(hosts));
-    reading.resolve(request.identity.run);
-    // The first one reads until it is canceled. During the second one, its cleanup has time.
-    await (seen.length === 1 ? whenAborted(ctx.signal) : sleep(400));
-    seen.push(isRunning(hosts));
-    return backUp(ctx, repository, request);
-  };
-  const creating = expect(hosts.openebs('backup create --project shop')).rejects.toThrow('was canceled');
-  await hosts.openebs(`operation cancel ${await reading.promise}`);
-  await creating;
-  expect([...seen, isRunning(hosts)]).toEqual([false, false, false, false, true]);
-});
+furtherTest(
+  'lets a run that was canceled start the database before the other one stops it again',
+  async () => {
+    const hosts = await start({ database: 'PG_VERSION' });
+    const backUp = hosts.restic.backup.bind(hosts.restic);
+    const seen: unknown[] = [];
+    const reading = Promise.withResolvers<string>();
+    const docker = hosts.dockers.one;
+    const startContainer = docker.startContainer.bind(docker);
+    docker.startContainer = (...all) => sleep(150).then(() => startContainer(...all));
+    hosts.restic.backup = async (ctx, repository, request) => {
+      if (request.live?.mount.source !== MEDIA) return backUp(ctx, repository, request);
+      seen.push(isRunning(hosts));
+      reading.resolve(request.identity.run);
+      // The first one reads until it is canceled. During the second one, its cleanup has time.
+      await (seen.length === 1 ? whenAborted(ctx.signal) : sleep(400));
+      seen.push(isRunning(hosts));
+      return backUp(ctx, repository, request);
+    };
+    const creating = expect(hosts.openebs('backup create --project shop')).rejects.toThrow('was canceled');
+    await hosts.openebs(`operation cancel ${await reading.promise}`);
+    await creating;
+    expect([...seen, isRunning(hosts)]).toEqual([false, false, false, false, true]);
+  },
+);

@@ -7,6 +7,7 @@ import { RestoreCluster } from '../../../../fakes/services/backups/restore-clust
 import { filesIn, RESTORE_SHOP, saveShop } from '../../../../fakes/services/backups/saved-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 let cluster: RestoreCluster;
 let shop: string;
@@ -86,7 +87,7 @@ describe('a volume with a path', () => {
     shop = await saveShop(cluster, { rows: 'rows' });
   });
 
-  it.each([RESTORE_SHOP, 'rows'])('is restored in place by %s', async (words) => {
+  it.each(sampleOf([RESTORE_SHOP, 'rows']))('is restored in place by %s', async (words) => {
     await cluster.create('one', 'rows', 'newer');
     await mountAt('rows', 'rows');
     const before = listed();
@@ -94,7 +95,7 @@ describe('a volume with a path', () => {
     expect([seenAt('rows'), listed()]).toEqual(['saved', before]);
   });
 
-  it.each([RESTORE_SHOP, 'rows'])('is replaced after its loss by %s', async (words) => {
+  it.each(sampleOf([RESTORE_SHOP, 'rows']))('is replaced after its loss by %s', async (words) => {
     const path = join(shop, 'rows');
     const lost = { volume: 'rows', id: 'vlost12345', project: 'shop', path, named: path };
     await cluster.on('one', ({ pathMounts }) => pathMounts.add(ctx, lost));
@@ -105,12 +106,15 @@ describe('a volume with a path', () => {
     });
   });
 
-  it('gets its path from --all if only its data is restored, and then needs no question', async () => {
-    await cluster.restore('rows');
-    await cluster.restore('--all --files replace --yes');
-    expect(seenAt('rows')).toBe('saved');
-    expect(await cluster.restore('--all')).toMatchObject({ exitCode: 0 });
-  });
+  furtherTest(
+    'gets its path from --all if only its data is restored, and then needs no question',
+    async () => {
+      await cluster.restore('rows');
+      await cluster.restore('--all --files replace --yes');
+      expect(seenAt('rows')).toBe('saved');
+      expect(await cluster.restore('--all')).toMatchObject({ exitCode: 0 });
+    },
+  );
 
   it('stays on another host that has mounted it', async () => {
     await cluster.create('two', 'rows', 'newer');
@@ -146,16 +150,19 @@ describe('a forged backup', () => {
   });
 });
 
-it('guards a path only in the innermost restored directory, which has nothing to set aside then', async () => {
-  shop = await saveShop(cluster, { rows: 'mail/inner/rows' }, ['mail/inner']);
-  const guard = vi.spyOn(cluster.plugin('one').pathMounts, 'guard');
-  expect(await cluster.restore(RESTORE_SHOP)).toMatchObject({ exitCode: 0 });
-  const staged = guard.mock.calls.flatMap(
-    ([, path]) => /\.openebs-restore-[^/]*\/(.*)/.exec(path)?.[1] ?? [],
-  );
-  expect(staged).toEqual(['data/rows']);
-  expect(seenAt('mail/inner/rows')).toBe('saved');
-});
+furtherTest(
+  'guards a path only in the innermost restored directory, which has nothing to set aside then',
+  async () => {
+    shop = await saveShop(cluster, { rows: 'mail/inner/rows' }, ['mail/inner']);
+    const guard = vi.spyOn(cluster.plugin('one').pathMounts, 'guard');
+    expect(await cluster.restore(RESTORE_SHOP)).toMatchObject({ exitCode: 0 });
+    const staged = guard.mock.calls.flatMap(
+      ([, path]) => /\.openebs-restore-[^/]*\/(.*)/.exec(path)?.[1] ?? [],
+    );
+    expect(staged).toEqual(['data/rows']);
+    expect(seenAt('mail/inner/rows')).toBe('saved');
+  },
+);
 
 describe('a restored directory', () => {
   beforeEach(async () => {

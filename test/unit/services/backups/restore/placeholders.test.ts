@@ -5,24 +5,36 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import { readProjectBackup } from '../../../../../src/services/backups/restore/descriptions.js';
 import { composeUp } from '../../../../fakes/compose-project.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
-import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
+import { fakeRepository, type StoredBackup } from '../../../../fakes/services/backups/restic.js';
 import { fakeCompose } from '../../../../fakes/services/copies/copy-plugins.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const [SAVED, NEWER] = ['a'.repeat(64), 'b'.repeat(64)];
 const RESTORE = 'backup restore --project shop --yes';
 const RESTORE_ALL = 'backup restore --all --yes';
 
+const repositoryBySchedule = new Map<string, StoredBackup[]>();
+
+/** Returns the backups of a lost cluster. The tests share one run of it for each schedule. */
+async function lostBackups(schedule: string): Promise<StoredBackup[]> {
+  if (!repositoryBySchedule.has(schedule)) {
+    const lost = await BackupPlugins.start();
+    await lost.create('one', SAVED, 'rows', {});
+    await composeUp(lost, { mounts: [`${SAVED}:/data`], service: { volumes: ['/data'] } });
+    await lost.openebs(`project protect shop -o backup=${schedule} -o backup-verify=none`);
+    await lost.openebs('backup create --project shop --yes');
+    repositoryBySchedule.set(schedule, lost.restic.stored);
+  }
+  return structuredClone(repositoryBySchedule.get(schedule)!);
+}
+
 /** Returns a new cluster that has only the repository of a lost one. */
 async function afterLoss(schedule = 'none'): Promise<BackupPlugins> {
-  const lost = await BackupPlugins.start();
-  await lost.create('one', SAVED, 'rows', {});
-  await composeUp(lost, { mounts: [`${SAVED}:/data`], service: { volumes: ['/data'] } });
-  await lost.openebs(`project protect shop -o backup=${schedule} -o backup-verify=none`);
-  await lost.openebs('backup create --project shop --yes');
+  const stored = await lostBackups(schedule);
   const fresh = await BackupPlugins.start();
   fresh.passHours(1);
-  fresh.restic.stored = lost.restic.stored;
+  fresh.restic.stored = stored;
   fresh.dockers.one.images.set('sha256:own', {});
   // No file of the backup is there yet.
   Object.assign(fresh.disks.one, { access: () => Promise.resolve(false) });
@@ -45,7 +57,7 @@ async function startWithOtherVolumes(hosts: BackupPlugins): Promise<void> {
   await composeUp(hosts, { mounts: [`${NEWER}:/data`, 'cache:/cache'], service: { volumes: ['/data'] } });
 }
 
-it.each([RESTORE, RESTORE_ALL])(
+it.each(sampleOf([RESTORE, RESTORE_ALL]))(
   '"%s" leaves a container that Compose finds, and no file',
   async (command) => {
     const hosts = await afterLoss();
@@ -81,7 +93,7 @@ it('takes no placeholder for the project, and backs the project up when it runs'
   expect(await hosts.openebs('snapshot ls --project shop')).not.toContain('update');
 });
 
-it('counts the backup that it has restored as the last one of the project', async () => {
+furtherTest('counts the backup that it has restored as the last one of the project', async () => {
   const hosts = await afterLoss();
   await hosts.openebs(RESTORE_ALL);
   await up(hosts);
@@ -135,7 +147,7 @@ it('gives a service no volume of another project', async () => {
   expect(hosts.dockers.one.containers.has('shop-app')).toBe(false);
 });
 
-it('writes the files, but gives no advice to start, if it cannot create the container', async () => {
+furtherTest('writes the files, but gives no advice to start, if it cannot create the container', async () => {
   const hosts = await afterLoss();
   hosts.dockers.one.images.clear();
   const printed = await hosts.openebs(RESTORE_ALL).catch(String);

@@ -26,6 +26,7 @@ import { LINEAGE, RestoreCluster } from '../../../../fakes/services/backups/rest
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 import { stub } from '../../../../support/stub.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -63,10 +64,12 @@ const downloads = ({ restic }: RestoreCluster) => restic.calls.filter((call) => 
 describe('a volume that is missing', () => {
   const labels = { 'com.docker.compose.project': 'shop', team: 'a' };
 
-  it.each([
-    ['instant', null],
-    ['default', new Error('the disk is too small')],
-  ])(
+  it.each(
+    sampleOf([
+      ['instant', null],
+      ['default', new Error('the disk is too small')],
+    ]),
+  )(
     'asks its new host for the pool "instant" in which it was, and goes into pool %s',
     async (pool, failure) => {
       const cluster = await start({ options: { pool: 'instant' } });
@@ -79,7 +82,7 @@ describe('a volume that is missing', () => {
     },
   );
 
-  it.each(['db --host two', 'db --host two --pool fast'])(
+  it.each(sampleOf(['db --host two', 'db --host two --pool fast']))(
     'goes into a pool that its host has not recorded yet: %s',
     async (words) => {
       const cluster = await start({ options: { pool: 'fast' } });
@@ -274,7 +277,7 @@ describe('a volume that exists', () => {
     await expect(cluster.restore('db')).rejects.toThrow('docker openebs volume resize db 50GiB');
   });
 
-  it('says how to go on if its host is lost', async () => {
+  furtherTest('says how to go on if its host is lost', async () => {
     const cluster = await startWithVolume();
     cluster.away.add('two');
     await expect(cluster.restore('db')).rejects.toThrow('docker openebs host rm --force two');
@@ -319,11 +322,13 @@ describe('a volume that exists', () => {
     expect(heldData.size).toBe(0);
   });
 
-  it.each<FailPoint>([
-    'before restore downloads',
-    'after restore: restoring the files',
-    'after restore: finishing',
-  ])('is restored although the plugin dies %s', async (point) => {
+  it.each(
+    sampleOf<FailPoint>([
+      'before restore downloads',
+      'after restore: restoring the files',
+      'after restore: finishing',
+    ]),
+  )('is restored although the plugin dies %s', async (point) => {
     const cluster = await startWithVolume();
     cluster.hosts.two.atPoint = (reached) => reached === point;
     const [{ exitCode }] = await Promise.all([cluster.restore('db'), cluster.restart('two')]);
@@ -357,15 +362,18 @@ describe('a pool with room for 1 GiB', () => {
     expect(world.trash.size).toBe(1);
   });
 
-  it.each(['--restart', '--as copy'])('gets no download that cannot fit, with %s', async (words) => {
-    const cluster = await startWithLarge(4 * 2 ** 30);
-    expect((await cluster.restore(`db ${words}`)).notes).toEqual([
-      expect.stringContaining('but pool default has room for'),
-    ]);
-    expect(downloads(cluster)).toBe(0);
-    expect(cluster.actions).toEqual([]);
-    expect(await cluster.read('copy')).toBeNull();
-  });
+  it.each(sampleOf(['--restart', '--as copy']))(
+    'gets no download that cannot fit, with %s',
+    async (words) => {
+      const cluster = await startWithLarge(4 * 2 ** 30);
+      expect((await cluster.restore(`db ${words}`)).notes).toEqual([
+        expect.stringContaining('but pool default has room for'),
+      ]);
+      expect(downloads(cluster)).toBe(0);
+      expect(cluster.actions).toEqual([]);
+      expect(await cluster.read('copy')).toBeNull();
+    },
+  );
 
   it('takes files that are mostly holes', async () => {
     const cluster = await startWithLarge(2 ** 20);
@@ -517,7 +525,7 @@ describe('a project', () => {
     expect(cluster.listed.isAllowed).toBe(true);
   });
 
-  it('does not ask if the user names the directory', async () => {
+  furtherTest('does not ask if the user names the directory', async () => {
     const [cluster, file] = await startWithShop();
     const place = temporaryDirectory();
     await cluster.restore(`--all --files-in ${place}`);

@@ -2,25 +2,29 @@
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { once } from 'node:events';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { beforeAll, expect, it, vi } from 'vitest';
 import { KnownVolumes } from '../../../../../src/volumes/records/known-volumes.js';
 import { buildRestic } from '../../../../../src/services/backups/restic/build.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import type { RepositorySetup } from '../../../../../src/services/backups/restic/setup.js';
 import { BackupPlugins } from '../../../../fakes/services/backups/backup-plugins.js';
+import type { StoredBackup } from '../../../../fakes/services/backups/restic.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
-async function startWebhook(): Promise<string> {
-  const server = createServer((_request, response) => response.end()).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  onTestFinished(() => {
-    server.close().closeAllConnections();
-  });
-  return `127.0.0.1:${String((server.address() as AddressInfo).port)}`;
-}
+const webhook = createServer((_request, response) => response.end());
+let server: string;
+let lostBackups: StoredBackup[] | undefined;
 
-/** Returns a new cluster that has only the repository `main` of a lost one, and the server of its webhook. */
-async function afterLoss(): Promise<[BackupPlugins, string]> {
-  const [lost, server] = [await BackupPlugins.startWithoutRepository(), await startWebhook()];
+beforeAll(async () => {
+  await once(webhook.listen(0, '127.0.0.1'), 'listening');
+  server = `127.0.0.1:${String((webhook.address() as AddressInfo).port)}`;
+  return () => {
+    webhook.close().closeAllConnections();
+  };
+});
+
+async function backUpLostCluster(): Promise<StoredBackup[]> {
+  const lost = await BackupPlugins.startWithoutRepository();
   for (const name of ['cloud', 'main']) await lost.openebs(`backup repo add ${name} /mnt/${name}`);
   await lost.follow('docker openebs notify add webhook'.split(' '), 'one', `http://${server}/token`);
   for (const name of ['old', 'far', 'db']) {
@@ -31,10 +35,15 @@ async function afterLoss(): Promise<[BackupPlugins, string]> {
   await lost.dockers.one.removePluginVolume('old');
   await lost.openebs('backup default backup=daily:3');
   await lost.openebs('backup create db --yes --repo main');
+  return lost.restic.stored;
+}
 
+/** Returns a new cluster that has only the repository `main` of a lost one, which runs once for all tests. */
+async function afterLoss(): Promise<BackupPlugins> {
+  lostBackups ??= await backUpLostCluster();
   const fresh = await BackupPlugins.start();
   fresh.passHours(4);
-  fresh.restic.stored = lost.restic.stored.map((one) => ({
+  fresh.restic.stored = structuredClone(lostBackups).map((one) => ({
     ...one,
     files: Object.fromEntries(
       Object.entries(one.files).map(([path, text]) => [
@@ -43,14 +52,14 @@ async function afterLoss(): Promise<[BackupPlugins, string]> {
       ]),
     ),
   }));
-  return [fresh, server];
+  return fresh;
 }
 
 const namesIn = async (cluster: BackupPlugins, list: string) =>
   (await cluster.openebs(`${list} ls -q`)).trim().split('\n');
 
 it('brings the set-up, and the volumes of all repositories that were not deleted', async () => {
-  const [cluster, server] = await afterLoss();
+  const cluster = await afterLoss();
   const plan = await cluster.openebs('backup restore --all --dry-run');
   expect(plan).toMatch(/repository cloud +\/mnt\/cloud \(the default\)/);
   expect(plan).toContain(server);
@@ -66,7 +75,7 @@ it('brings the set-up, and the volumes of all repositories that were not deleted
 });
 
 it('brings only the data if root does not want the set-up', async () => {
-  const [cluster, server] = await afterLoss();
+  const cluster = await afterLoss();
   const printed = await cluster.follow('docker openebs backup restore --all'.split(' '), 'one', 'n');
   expect(printed).toContain('the set-up of the former hosts is not restored');
   expect(await namesIn(cluster, 'backup repo')).toEqual(['main']);
@@ -74,11 +83,13 @@ it('brings only the data if root does not want the set-up', async () => {
   expect(await namesIn(cluster, 'volume')).toEqual(['db']);
 });
 
-it.each([
-  ['offers the set-up', 1, ['cloud', 'main'], 'SET-UP'],
-  ['only names the set-up a month', 720, ['main'], 'the former hosts had more set-up'],
-])('%s after the new cluster has made backups', async (_, hours, repositories, text) => {
-  const [cluster] = await afterLoss();
+it.each(
+  sampleOf([
+    ['offers the set-up', 1, ['cloud', 'main'], 'SET-UP'],
+    ['only names the set-up a month', 720, ['main'], 'the former hosts had more set-up'],
+  ]),
+)('%s after the new cluster has made backups', async (_, hours, repositories, text) => {
+  const cluster = await afterLoss();
   await cluster.openebs('backup restore db');
   for (let count = 0; count < 2; count += 1) await cluster.openebs('backup create db --yes');
   cluster.passHours(hours);
@@ -86,8 +97,8 @@ it.each([
   expect(await namesIn(cluster, 'backup repo')).toEqual(repositories);
 });
 
-it('says that it cannot read the set-up', async () => {
-  const [cluster] = await afterLoss();
+furtherTest('says that it cannot read the set-up', async () => {
+  const cluster = await afterLoss();
   const readFile = vi.spyOn(cluster.restic, 'readFile');
   readFile.mockRejectedValueOnce(new RepositoryError('failed', 'no answer'));
   expect(await cluster.openebs('backup restore --all')).toContain(
@@ -96,7 +107,7 @@ it('says that it cannot read the set-up', async () => {
 });
 
 it('replaces no schedule that the new cluster has', async () => {
-  const [cluster] = await afterLoss();
+  const cluster = await afterLoss();
   await cluster.openebs('backup default backup=weekly:2');
   await cluster.openebs('backup restore --all');
   expect(await cluster.openebs('backup default')).toContain('weekly:2');

@@ -8,6 +8,7 @@ import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
+import { sampleOf } from '../../../../support/exhaustive.js';
 
 const GIB = 2 ** 30;
 
@@ -197,13 +198,15 @@ describe('the space of the pool', () => {
   });
 });
 
-it.each<FailPoint>([
-  'after verification: checking the repository',
-  'after populating has created its volume',
-  'after verification: restoring and comparing',
-  'after populating was undone',
-  'after verification: finishing',
-])('goes on after a crash %s', async (point) => {
+it.each(
+  sampleOf<FailPoint>([
+    'after verification: checking the repository',
+    'after populating has created its volume',
+    'after verification: restoring and comparing',
+    'after populating was undone',
+    'after verification: finishing',
+  ]),
+)('goes on after a crash %s', async (point) => {
   const cluster = await start();
   cluster.hosts.one.atPoint = (reached) => reached === point;
   const begun = await cluster.beginVerification();
