@@ -5,6 +5,7 @@
  *   ONLY=WORD   only the source files with that word in their path; separate several words by spaces
  *   AGAIN=1     only the mutants that the last run has not killed
  *   REPORT=1    runs nothing, and prints the results so far
+ *   EXHAUSTIVE=0  only the tests of `make test`, instead of all cases (support/exhaustive.ts)
  *
  * The tests first run unchanged, to find out which mutants each of them reaches. Then each mutant gets its
  * fastest tests, more of them in each round, until one fails. Few tests fail in the later rounds, so these
@@ -51,7 +52,7 @@ async function runTests(tests: readonly string[]): Promise<void> {
   const log = openSync(`${DIRECTORY}/vitest.log`, 'w');
   const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'test/mutation/vitest.config.ts'];
   const child = spawn(process.execPath, [...vitest, '--reporter=dot', ...new Set(tests)], {
-    env: { ...process.env, MUTATED_FILES: files.join(' ') },
+    env: { EXHAUSTIVE: '1', ...process.env, MUTATED_FILES: files.join(' ') },
     stdio: ['ignore', log, log],
   });
   await once(child, 'exit');

@@ -1,6 +1,7 @@
 /**
- * `make test` runs a sample of each large table and of each random search, and one end-to-end test for each
- * promise. The parts `exhaustive` and `further` of the campaign set EXHAUSTIVE=1, and run all cases.
+ * `make test` runs a sample of each large table and of each random search, and at least one test for each
+ * promise. The parts `exhaustive` (unit, contract and integration tests) and `further` (quick/) of the
+ * campaign set EXHAUSTIVE=1, and run all cases of each test file that imports this one.
  */
 import { test } from 'vitest';
 
@@ -21,7 +22,10 @@ export function sampleOf<Case>(cases: readonly Case[]): Case[] {
   return cases.filter((_case, index) => isInSample(index));
 }
 
-/** Declares a test that only the campaign runs. It stays in a file of `make test` to share its set-up. */
-export function furtherTest(title: string, work: () => Promise<void>): void {
-  if (isExhaustive) test(title, work);
+/**
+ * Declares a test that only the campaign runs: a slow variant of a test that `make test` runs. It stays in
+ * that file to share its set-up.
+ */
+export function furtherTest(title: string, work: () => Promise<void>, timeoutMs?: number): void {
+  if (isExhaustive) test(title, work, timeoutMs);
 }

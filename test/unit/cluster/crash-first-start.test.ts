@@ -1,6 +1,5 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { ensureCertificates, type Certificates } from '../../../src/cluster/certificates/certificates.js';
@@ -12,6 +11,7 @@ import { removeUnfinished } from '../../../src/lib/files.js';
 import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { createLog } from '../../../src/log.js';
 import { stub } from '../../support/stub.js';
+import { MEMORY_DIRECTORY } from '../../support/memory-directory.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -70,7 +70,7 @@ describe('a first start that dies at any fail point', () => {
   it('leaves valid certificates and a single etcd identity for the next start', async () => {
     let points = 0;
     for (let reached = true; reached; points += 1) {
-      const root = mkdtempSync(join(tmpdir(), 'start-'));
+      const root = mkdtempSync(join(MEMORY_DIRECTORY, 'start-'));
       try {
         mkdirSync(join(root, 'var/lib/openebs'), { recursive: true });
         const start = createStart(root);

@@ -3,7 +3,6 @@
  * of the cluster.
  */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { createPools } from '../../../src/dataplane/pools/pools.js';
@@ -23,6 +22,7 @@ import { createFakeDataPlane, type FakeDataPlane } from '../../fakes/data-plane.
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
 import { stub } from '../../support/stub.js';
+import { MEMORY_DIRECTORY } from '../../support/memory-directory.js';
 
 const stopping = new AbortController();
 const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
@@ -36,7 +36,7 @@ let state: State;
 let sharedPlane: FakeDataPlane;
 
 beforeEach(async () => {
-  root = mkdtempSync(join(tmpdir(), 'teardown-'));
+  root = mkdtempSync(join(MEMORY_DIRECTORY, 'teardown-'));
   state = createMemoryState();
   sharedPlane = createFakeDataPlane();
   await put(keys.cluster, records.cluster.encode({ schema: 1, id: 'c1', createdAt: 'now' }));

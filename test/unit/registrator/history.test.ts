@@ -22,10 +22,11 @@ import { records } from '../../../src/cluster/state/records.js';
 import type { State } from '../../../src/cluster/state/state.js';
 import { split, type Thing, tick, UnreliableEngine } from '../../fakes/untold-engine.js';
 import { createRandom, type Random } from '../../support/random.js';
+import { runsOf } from '../../support/exhaustive.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const runs = Number(process.env['HISTORY_RUNS'] ?? '30');
+const runs = Number(process.env['HISTORY_RUNS'] ?? runsOf(80));
 const onlySeed = process.env['HISTORY_SEED'];
 
 const objects = ['container c1', 'container c2', 'container c3', 'volume v1', 'volume v2'];

@@ -11,6 +11,7 @@ import { records, type VolumeRecord } from '../../../src/cluster/state/records.j
 import { withWantedSize } from '../../../src/volumes/records/growth.js';
 import { activeReplica } from '../../../src/volumes/records/volume.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
+import { sampleOf } from '../../support/exhaustive.js';
 
 const GIB = 2 ** 30;
 const key = keys.volume('db');
@@ -120,7 +121,7 @@ describe.each(['auto', 'iscsi'] as const)('access: %s', (access) => {
     expect([...points]).toEqual(
       expect.arrayContaining(['before grown replica record', 'before grown file system record']),
     );
-    for (const point of points) {
+    for (const point of sampleOf([...points])) {
       await host.close();
       await start(access, { fs });
       await want(2);

@@ -1,16 +1,16 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { chmod, mkdtemp, readFile, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const day = 24 * 60 * 60 * 1000;
 
 describe('ensureCertificates', () => {
   let directory: string;
   beforeEach(async () => {
-    directory = join(await mkdtemp(join(tmpdir(), 'openebs-certificates-')), 'certificates');
+    directory = join(await mkdtemp(join(MEMORY_DIRECTORY, 'openebs-certificates-')), 'certificates');
   });
   afterEach(() => rm(join(directory, '..'), { recursive: true, force: true }));
 

@@ -8,6 +8,7 @@ import {
   encode,
 } from '../../../../src/cluster/discovery/datagram.js';
 import { isPort, readIp } from '../../../../src/cluster/discovery/discovery.js';
+import { runsOf } from '../../../support/exhaustive.js';
 
 const nonce = randomBytes(16);
 const cluster = clusterDigest('ab:cd');
@@ -72,7 +73,7 @@ describe('datagrams of the multicast discovery', () => {
         expect(readIp(read.host)).toBe(read.host);
         expect(isPort(read.port)).toBe(true);
       }),
-      { numRuns: 5_000 },
+      { numRuns: runsOf(5000) },
     );
   });
 });

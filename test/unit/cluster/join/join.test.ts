@@ -2,7 +2,6 @@ import { hash, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
@@ -22,8 +21,9 @@ import type { State } from '../../../../src/cluster/state/state.js';
 import { waitFor } from '../../../support/exec.js';
 import { freePort } from '../../../support/free-ports.js';
 import { startAuthorityLink } from '../../../support/link.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
-const directory = mkdtempSync(join(tmpdir(), 'join-'));
+const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'join-'));
 let stopping: AbortController;
 let ctx: Ctx;
 let state: State;

@@ -11,7 +11,6 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {
@@ -38,6 +37,7 @@ import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { stub } from '../../../support/stub.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const mine = 'https://10.0.0.2:23791';
@@ -52,7 +52,7 @@ let leaving: boolean;
 let failure: MemberFailure | null;
 
 beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), 'local-member-'));
+  root = mkdtempSync(join(MEMORY_DIRECTORY, 'local-member-'));
   mkdirSync(join(root, 'var/lib/openebs/etcd'), { recursive: true });
   paths = createHostPaths(root, '/mnt');
   state = createMemoryState();

@@ -9,6 +9,7 @@ import { findHost, type ObservedCluster } from '../../../../src/cluster/members/
 import { type MemberStep, planMembers } from '../../../../src/cluster/members/plan.js';
 import { peerUrlOf as urlOf, viewCluster, viewHost, viewMember } from '../../../fakes/member-view.js';
 import { createRandom, type Random } from '../../../support/random.js';
+import { runsOf } from '../../../support/exhaustive.js';
 
 interface Host {
   up: boolean;
@@ -213,8 +214,8 @@ class World {
   }
 }
 
-it('the member plan keeps a majority after each step, and reaches the wanted number of voters, in 1,000 simulated clusters', () => {
-  for (let seed = 1; seed <= 1000; seed++) {
+it('the member plan keeps a majority after each step, and reaches the wanted number of voters, in simulated clusters', () => {
+  for (let seed = 1; seed <= runsOf(1000); seed++) {
     const random = createRandom(seed);
     const world = new World(random, ['a', 'b', 'c', 'd', 'e'].slice(0, 1 + random.below(5)));
     const history: string[] = [];

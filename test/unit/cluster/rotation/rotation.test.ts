@@ -5,7 +5,6 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import {
@@ -26,7 +25,8 @@ import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { Operation, State } from '../../../../src/cluster/state/state.js';
 import { stub } from '../../../support/stub.js';
-import { isInSample } from '../../../support/exhaustive.js';
+import { furtherTest, isInSample, sampleOf } from '../../../support/exhaustive.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let root: string;
@@ -48,7 +48,7 @@ interface Host {
 }
 
 beforeEach(async () => {
-  root = mkdtempSync(join(tmpdir(), 'rotation-'));
+  root = mkdtempSync(join(MEMORY_DIRECTORY, 'rotation-'));
   state = createMemoryState();
   hosts = [];
   for (const node of ['a', 'b', 'c']) await addHost(node);
@@ -234,7 +234,7 @@ describe('the rotation of the authority', () => {
     expect((await state.get(ctx, damaged))?.value).toBe('no JSON');
   });
 
-  it('can be repeated', async () => {
+  furtherTest('can be repeated', async () => {
     await begin();
     await runToEnd();
     const first = signing();
@@ -311,7 +311,7 @@ describe('the rotation of the authority', () => {
     expect(await stepNow()).toBe('trust');
   });
 
-  it.each(['trust', 'issue', 'forget'])(
+  it.each(sampleOf(['trust', 'issue', 'forget']))(
     'continues in step %s after its records in shared state were lost',
     async (step) => {
       await begin();
@@ -372,7 +372,7 @@ describe('a host that joins during a rotation', () => {
     await expect.poll(() => state.get(ctx, keys.pendingJoin('d'))).toBeNull();
   });
 
-  it('does not keep the progress that it reported before it left the cluster', async () => {
+  furtherTest('does not keep the progress that it reported before it left the cluster', async () => {
     await begin();
     await untilStep('issue');
     await untilStep('forget');

@@ -1,5 +1,4 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -14,6 +13,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let root: string;
@@ -21,7 +21,7 @@ let paths: HostPaths;
 let state: State;
 
 beforeEach(async () => {
-  root = mkdtempSync(join(tmpdir(), 'backup-'));
+  root = mkdtempSync(join(MEMORY_DIRECTORY, 'backup-'));
   mkdirSync(join(root, 'var/lib/openebs'), { recursive: true });
   paths = createHostPaths(root, '/mnt');
   state = createMemoryState();

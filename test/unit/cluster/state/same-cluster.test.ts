@@ -1,5 +1,4 @@
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -12,6 +11,7 @@ import { readTogether, type State } from '../../../../src/cluster/state/state.js
 import { eventually } from '../../../support/eventually.js';
 import { type LogLines, createLogLines } from '../../../support/log-lines.js';
 import { createRandom } from '../../../support/random.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const prefixes = [keys.volumes, keys.targets, keys.attachments, keys.cluster, keys.nodes];
 const volume = keys.volume('db');
@@ -79,7 +79,7 @@ async function wipe(state: State): Promise<void> {
 const known = () => cache!.list(keys.volumes).map(({ key }) => key);
 
 beforeEach(async () => {
-  folder = await mkdtemp(path.join(tmpdir(), 'same-cluster-'));
+  folder = await mkdtemp(path.join(MEMORY_DIRECTORY, 'same-cluster-'));
   ({ log, lines } = createLogLines());
   latencyMs = 0;
   inner = await etcdOf('mine', 'db', 'second');

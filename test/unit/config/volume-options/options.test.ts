@@ -12,6 +12,7 @@ import {
 } from '../../../../src/config/volume-options/options.js';
 import { option } from '../../../../src/config/volume-options/volume-option.js';
 import { fileSystems } from '../../../../src/config/values.js';
+import { runsOf } from '../../../support/exhaustive.js';
 
 const gib = 1024 ** 3;
 const defaults: OptionDefaults = { sizeBytes: 10 * gib, fs: 'ext4', pool: 'default' };
@@ -282,7 +283,7 @@ describe('parseOptions', () => {
           expect(reason).toBeInstanceOf(AppError);
         }
       }),
-      { numRuns: 1000 },
+      { numRuns: runsOf(1000) },
     );
   });
 

@@ -20,6 +20,7 @@ import type { Targets, TargetSpec } from '../../../../src/dataplane/vsm/targets.
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
 import { poolMounter } from '../../../fakes/mounter.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const replica = {
@@ -143,7 +144,7 @@ async function serve(account: string, changes: Partial<TargetSpec> = {}): Promis
   }
 }
 
-it.each(['mv new disk.img', 'mv disk.img away', 'rm disk.img'])(
+it.each(sampleOf(['mv new disk.img', 'mv disk.img away', 'rm disk.img']))(
   'after "%s", an initiator keeps its file, also without the plugin, and the next one waits for a decision',
   async (change) => {
     await serve('u-1');
@@ -198,7 +199,7 @@ it('an initiator is rejected if the file has changed while its target was stoppe
   expect(await serve('u-2')).toContain('lacks the last writes');
 });
 
-it.each([false, true])(
+it.each(sampleOf([false, true]))(
   'a file that is a second older than at the stop of its target needs a decision (thick: %s)',
   async (isThick) => {
     await serve('u-1', { isThick });
@@ -216,7 +217,7 @@ it('an initiator keeps a thick file that the plugin has allocated again while it
   expect(await serve('u-1', { isThick: true })).toBe('before');
 });
 
-it.each([false, true])(
+it.each(sampleOf([false, true]))(
   'a backup that gets the inode number of the deleted file is another file (local: %s)',
   async (isLocal) => {
     await serve('u-1', { isLocal });
@@ -352,7 +353,7 @@ it('a target serves data that is ahead of the records, but no earlier generation
   expect(restart().error).toContain('older than its record');
 });
 
-it.each(['echo 1 >generation', 'rm -f generation', 'echo damaged >generation'])(
+it.each(sampleOf(['echo 1 >generation', 'rm -f generation', 'echo damaged >generation']))(
   'a copy from before a growth (%s) is refused, and the command in the error makes it usable',
   async (change) => {
     sh(change);

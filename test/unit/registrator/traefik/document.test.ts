@@ -3,6 +3,7 @@ import { createRandom } from '../../../support/random.js';
 import { fileFor, http, type MadeUp, refusal, serversByRule } from '../../../support/routes.js';
 import { refusalsOf } from '../../../support/traefik-check.js';
 import { everyLabel, randomLabels } from '../../../support/traefik-labels.js';
+import { runsOf } from '../../../support/exhaustive.js';
 
 const port = (number: string) => http(`services.s.loadbalancer.server.port=${number}`);
 const serversOf = async (containers: MadeUp[], config = {}) =>
@@ -363,11 +364,11 @@ describe('a check that was written apart from the policy', () => {
     }
   });
 
-  it('accepts the file for thousands of containers with random labels', async () => {
+  it('accepts the file for many containers with random labels', async () => {
     const seed = Number(process.env['LABEL_SEED'] ?? Date.now() % 1e9);
     const random = createRandom(seed);
     let routers = 0;
-    for (let round = 0; round < 500; round += 1) {
+    for (let round = 0; round < runsOf(500); round += 1) {
       const containers = Array.from({ length: 6 }, (_, n) => ({
         name: `c${String(n)}`,
         host: 1 + random.below(3),
@@ -378,6 +379,6 @@ describe('a check that was written apart from the policy', () => {
       expect(serversByRule(document)['Host(`good`)']).toEqual(['http://10.0.0.9:8080']);
       routers += Object.keys(document.http?.routers ?? {}).length - 1;
     }
-    expect(routers).toBeGreaterThan(500);
+    expect(routers).toBeGreaterThan(runsOf(500));
   });
 });

@@ -1,6 +1,5 @@
 /** What a host writes into the record of its container `web` while its disk fails. */
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
@@ -18,6 +17,7 @@ import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
 import { withProjects } from '../../../fakes/services/projects/projects.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const NAME = 'container.web';
 const COVER = { standby: 'two', version: '0123456789abcdef' };
@@ -26,7 +26,7 @@ const DEAD = new AppError('unavailable', 'the disk fails');
 
 async function openHost() {
   const [state, engine, stopping] = [createMemoryState(), new MemoryEngine(), new AbortController()];
-  const directory = mkdtempSync(join(tmpdir(), 'preparation-'));
+  const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'preparation-'));
   const file = join(directory, 'cache.json');
   const cache = await openRecordCache({ state, prefixes: [failoverKeys.failovers], file, log: ctx.log });
   onTestFinished(async () => {

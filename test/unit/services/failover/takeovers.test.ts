@@ -1,6 +1,5 @@
 /** Three hosts with engines in memory. The container `web` runs on `one`, and `two` is its standby. */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -35,6 +34,8 @@ import { stub } from '../../../support/stub.js';
 import { giveUp } from '../../../../src/services/failover/takeover/old-host.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
 import { withProjects } from '../../../fakes/services/projects/projects.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const VERSION = '0123456789abcdef';
 /** Many polls: time enough for what must not happen. */
@@ -240,7 +241,7 @@ const failStarts = (host: Host, message: string) =>
 
 beforeEach(async () => {
   state = createMemoryState();
-  directory = mkdtempSync(join(tmpdir(), 'takeovers-'));
+  directory = mkdtempSync(join(MEMORY_DIRECTORY, 'takeovers-'));
   [one, two, three] = [new Host('one'), new Host('two'), new Host('three')];
   for (const host of [one, two, three]) await host.start();
 });
@@ -466,31 +467,37 @@ describe('a host whose disk fails', () => {
     expect(one.runs()).toBe(true);
   });
 
-  it('keeps its project until the standby is back, and does not take it again when the disk works', async () => {
-    await prepare('web');
-    await two.fail();
-    await quiet();
-    one.diskFailingMs = LONG_ENOUGH_MS;
-    await quiet();
-    expect((await record()).node).toBe('one');
-    await two.start();
-    await untilRunsOn(two);
-    one.diskFailingMs = 0;
-    await quiet();
-    expect((await record()).number).toBe(1);
-    expect(one.runs()).toBe(false);
-  });
+  furtherTest(
+    'keeps its project until the standby is back, and does not take it again when the disk works',
+    async () => {
+      await prepare('web');
+      await two.fail();
+      await quiet();
+      one.diskFailingMs = LONG_ENOUGH_MS;
+      await quiet();
+      expect((await record()).node).toBe('one');
+      await two.start();
+      await untilRunsOn(two);
+      one.diskFailingMs = 0;
+      await quiet();
+      expect((await record()).number).toBe(1);
+      expect(one.runs()).toBe(false);
+    },
+  );
 
-  it('takes back a project that the standby cannot start, but only when the disk works again', async () => {
-    await prepare('web');
-    failStarts(two, 'port is already allocated');
-    one.diskFailingMs = LONG_ENOUGH_MS;
-    await untilTakeover({ state: 'failed' });
-    await quiet();
-    expect((await record()).node).toBe('two');
-    one.diskFailingMs = 0;
-    await untilRunsOn(one);
-  });
+  furtherTest(
+    'takes back a project that the standby cannot start, but only when the disk works again',
+    async () => {
+      await prepare('web');
+      failStarts(two, 'port is already allocated');
+      one.diskFailingMs = LONG_ENOUGH_MS;
+      await untilTakeover({ state: 'failed' });
+      await quiet();
+      expect((await record()).node).toBe('two');
+      one.diskFailingMs = 0;
+      await untilRunsOn(one);
+    },
+  );
 
   it('gives a project back that it was starting', async () => {
     await prepare('web');
@@ -504,25 +511,28 @@ describe('a host whose disk fails', () => {
     await untilRunsOn(one);
   });
 
-  it('gives it back to a host that keeps its containers, although it is just giving them up', async () => {
-    await prepare('web');
-    const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
-    await one.fail();
-    await eventually(() => {
-      expect(starts).toHaveBeenCalled();
-    });
-    // Without this setting, the host does nothing by itself that could take the mocked call.
-    await one.start({ config: configWith({ clusterApi: false }) });
-    await quiet();
-    const [eviction] = evictionsOf(one.deps);
-    vi.spyOn(one.deps.failovers, 'fetch').mockImplementationOnce(async () => {
-      two.diskFailingMs = LONG_ENOUGH_MS;
-      await untilTakeover({ from: 'two' });
-      return record();
-    });
-    await giveUp(ctx, one.deps, eviction!);
-    expect([...one.engine.containers.keys()]).toEqual(['web']);
-  });
+  furtherTest(
+    'gives it back to a host that keeps its containers, although it is just giving them up',
+    async () => {
+      await prepare('web');
+      const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
+      await one.fail();
+      await eventually(() => {
+        expect(starts).toHaveBeenCalled();
+      });
+      // Without this setting, the host does nothing by itself that could take the mocked call.
+      await one.start({ config: configWith({ clusterApi: false }) });
+      await quiet();
+      const [eviction] = evictionsOf(one.deps);
+      vi.spyOn(one.deps.failovers, 'fetch').mockImplementationOnce(async () => {
+        two.diskFailingMs = LONG_ENOUGH_MS;
+        await untilTakeover({ from: 'two' });
+        return record();
+      });
+      await giveUp(ctx, one.deps, eviction!);
+      expect([...one.engine.containers.keys()]).toEqual(['web']);
+    },
+  );
 
   it('takes no project', async () => {
     await prepare('web');
@@ -555,7 +565,7 @@ describe('the new host', () => {
     await untilRunsOn(two);
   });
 
-  it('keeps what a user changes in a file between two tries', async () => {
+  furtherTest('keeps what a user changes in a file between two tries', async () => {
     const fileWith = (content: string) => writeTar([{ name: '.env', content }]);
     let present: Buffer | null = null;
     const userDisk = stub<FailoverDeps['userDisk']>({
@@ -648,7 +658,7 @@ describe('the old host', () => {
     expect((await state.range(ctx, failoverKeys.projectEvictions)).entries).toEqual([]);
   });
 
-  it.each(['port is already allocated', "error while mounting volume 'data'"])(
+  it.each(sampleOf(['port is already allocated', "error while mounting volume 'data'"]))(
     'takes the project back once if the new host says: %s',
     async (message) => {
       for (const host of [one, two]) {
@@ -698,23 +708,26 @@ describe('the old host', () => {
     expect(one.runs()).toBe(false);
   });
 
-  it('starts a held container that only inherits the label of a project that it has lost', async () => {
-    await prepare('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
-    const Labels = { 'com.docker.compose.project': 'container.web' };
-    await one.engine.create(ctx, 'containers', 'other', {
-      Image: 'image',
-      Labels,
-      HostConfig: { RestartPolicy: { Name: 'always' } },
-    });
-    await one.fail();
-    await untilRunsOn(two);
-    one.engine.changes.length = 0;
-    await one.start();
-    await eventually(() => {
-      expect([one.runs('other'), one.deps.waiting.holds.projects.size]).toEqual([true, 0]);
-    });
-    expect(one.engine.changes).not.toContain('start web');
-  });
+  furtherTest(
+    'starts a held container that only inherits the label of a project that it has lost',
+    async () => {
+      await prepare('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
+      const Labels = { 'com.docker.compose.project': 'container.web' };
+      await one.engine.create(ctx, 'containers', 'other', {
+        Image: 'image',
+        Labels,
+        HostConfig: { RestartPolicy: { Name: 'always' } },
+      });
+      await one.fail();
+      await untilRunsOn(two);
+      one.engine.changes.length = 0;
+      await one.start();
+      await eventually(() => {
+        expect([one.runs('other'), one.deps.waiting.holds.projects.size]).toEqual([true, 0]);
+      });
+      expect(one.engine.changes).not.toContain('start web');
+    },
+  );
 
   it('starts nothing until it knows that it is no clone of a running host', async () => {
     await prepare('web');
@@ -770,7 +783,7 @@ describe('the old host', () => {
     expect(one.list).toBeNull();
   });
 
-  it('takes over again if the new host is lost before it has a standby', async () => {
+  furtherTest('takes over again if the new host is lost before it has a standby', async () => {
     await prepare('web');
     await one.fail();
     await untilRunsOn(two);

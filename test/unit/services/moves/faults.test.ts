@@ -12,6 +12,7 @@ import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
 const MOVED = ['two: data', 'two: target'];
@@ -81,10 +82,12 @@ const NEW_HOST_POINTS: readonly FailPoint[] = [
   'before operation end',
 ];
 
-it.each([
-  ...OLD_HOST_POINTS.map((point) => ['one', point] as const),
-  ...NEW_HOST_POINTS.map((point) => ['two', point] as const),
-])('goes on with all writes after a crash of host %s %s', async (node, point) => {
+it.each(
+  sampleOf([
+    ...OLD_HOST_POINTS.map((point) => ['one', point] as const),
+    ...NEW_HOST_POINTS.map((point) => ['two', point] as const),
+  ]),
+)('goes on with all writes after a crash of host %s %s', async (node, point) => {
   await cluster.run(node === 'one' ? 'two' : 'one', 'app', 'db');
   cluster.whileStopping = () => cluster.write('db', 'last words');
   const move = await moveUntil(node, point, true);
@@ -182,7 +185,7 @@ it('returns with its containers if the new host has lost what it had received', 
   expect(cluster.running()).toEqual(['app']);
 });
 
-it('returns if the new pool keeps failing', async () => {
+furtherTest('returns if the new pool keeps failing', async () => {
   await moveUntil('two', 'before acceptReplica');
   const host = cluster.hosts.two;
   host.changed = { ...host.changed, failoverAfterMs: 1 };
@@ -314,7 +317,7 @@ it('corrects records from before the move, also while the old host is unavailabl
   expect(cluster.partsOf(id)).toEqual(MOVED);
 });
 
-it.each(OLD_HOST_POINTS)('keeps later writes if the records return to %s', async (point) => {
+it.each(sampleOf(OLD_HOST_POINTS))('keeps later writes if the records return to %s', async (point) => {
   const move = await moveUntil('one', point, true);
   const restore = await cluster.saveRecords();
   await restart('one');
@@ -326,15 +329,18 @@ it.each(OLD_HOST_POINTS)('keeps later writes if the records return to %s', async
   expect(await cluster.contentOf('db')).toBe('second');
 });
 
-it('returns to the first host with the highest generation if the records are from between two moves', async () => {
-  await cluster.move();
-  const restore = await cluster.saveRecords();
-  await cluster.move({ node: 'one' });
-  await cluster.write('db', 'third');
-  await restore();
-  await untilOnlyOn('one');
-  expect(await cluster.contentOf('db')).toBe('third');
-});
+furtherTest(
+  'returns to the first host with the highest generation if the records are from between two moves',
+  async () => {
+    await cluster.move();
+    const restore = await cluster.saveRecords();
+    await cluster.move({ node: 'one' });
+    await cluster.write('db', 'third');
+    await restore();
+    await untilOnlyOn('one');
+    expect(await cluster.contentOf('db')).toBe('third');
+  },
+);
 
 it('removes the mark if older records forget a move whose data nobody has accepted', async () => {
   const restore = await cluster.saveRecords();

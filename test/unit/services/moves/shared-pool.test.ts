@@ -12,6 +12,7 @@ import { type Node, NODES } from '../../../fakes/services/snapshots/snapshot-clu
 import { ctx } from '../../../fakes/volume-host.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
 import { stub } from '../../../support/stub.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 
 const POLLING = { timeout: 10_000, interval: 5 };
 const INTO = { node: undefined, pool: SHARED_POOL };
@@ -98,7 +99,7 @@ describe.each([
     expect(cluster.running()).toEqual(['app']);
   });
 
-  it.each(POINTS)('goes on after a crash %s, whatever the other host tidies', async (point) => {
+  it.each(sampleOf(POINTS))('goes on after a crash %s, whatever the other host tidies', async (point) => {
     cluster.hosts.one.atPoint = (reached) => reached === point;
     const move = await cluster.beginMove(request);
     await cluster.plugin('one').died;

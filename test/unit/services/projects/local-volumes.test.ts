@@ -5,6 +5,7 @@ import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-
 import { rowsIn } from '../../../fakes/services/imports/replaced-volume.js';
 import { addService, protect } from '../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const VOLUME = 'wiki_cache';
 const Labels = { 'com.docker.compose.project': 'wiki' };
@@ -41,20 +42,23 @@ async function rollBack(host: ImportHost, choice: Omit<RollbackChoice, 'project'
   return begun;
 }
 
-it.each([false, true])('sets it aside, and its way back returns to it (only data: %s)', async (dataOnly) => {
-  const { host, snapshot } = await start();
-  const { keptAs, setAside } = await rollBack(host, { snapshot, dataOnly });
-  expect(setAside).toEqual([{ name: VOLUME, newName: `${VOLUME}-${keptAs}` }]);
-  expect(await rowsIn(host, VOLUME)).toBe('old rows');
-  expect(await rowsIn(host, `${VOLUME}-${keptAs}`)).toBe('new rows');
-  expect(host.engine.localsOf('app')).toEqual([]);
+it.each(sampleOf([false, true]))(
+  'sets it aside, and its way back returns to it (only data: %s)',
+  async (dataOnly) => {
+    const { host, snapshot } = await start();
+    const { keptAs, setAside } = await rollBack(host, { snapshot, dataOnly });
+    expect(setAside).toEqual([{ name: VOLUME, newName: `${VOLUME}-${keptAs}` }]);
+    expect(await rowsIn(host, VOLUME)).toBe('old rows');
+    expect(await rowsIn(host, `${VOLUME}-${keptAs}`)).toBe('new rows');
+    expect(host.engine.localsOf('app')).toEqual([]);
 
-  const back = await rollBack(host, { snapshot: keptAs, dataOnly });
-  expect(await rowsIn(host, VOLUME)).toBe('new rows');
-  expect(host.engine.localsOf('app')).toEqual([VOLUME]);
-  await rollBack(host, { snapshot: back.keptAs, dataOnly });
-  expect(await rowsIn(host, VOLUME)).toBe('old rows');
-});
+    const back = await rollBack(host, { snapshot: keptAs, dataOnly });
+    expect(await rowsIn(host, VOLUME)).toBe('new rows');
+    expect(host.engine.localsOf('app')).toEqual([VOLUME]);
+    await rollBack(host, { snapshot: back.keptAs, dataOnly });
+    expect(await rowsIn(host, VOLUME)).toBe('old rows');
+  },
+);
 
 it('leaves it aside if the way back keeps the data', async () => {
   const { host, snapshot } = await start();
@@ -63,7 +67,7 @@ it('leaves it aside if the way back keeps the data', async () => {
   expect(await rowsIn(host, VOLUME)).toBe('old rows');
 });
 
-it('does not say in the plan that its data stays', async () => {
+furtherTest('does not say in the plan that its data stays', async () => {
   const { host, snapshot } = await start();
   const plan = await host.projects.rollbacks.plan(ctx, await requestOf(host, { snapshot }));
   expect(plan).toMatchObject({ volumes: [VOLUME], unchanged: [] });

@@ -4,6 +4,7 @@ import { composeUp, createProjectVolume, protectShop } from '../../../fakes/comp
 import { PluginCluster } from '../../../fakes/plugin-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const DOWN = ['docker', 'compose', '-p', 'shop', 'down'];
 const ENV = '/srv/shop/.env';
@@ -56,20 +57,23 @@ describe('a volume that an empty one has replaced', () => {
     expect(await problemsOf(hosts)).toEqual(['volume-replaced']);
   });
 
-  it('is one in a project that is not protected, also if its host has seen it without the volume', async () => {
-    const hosts = await PluginCluster.start();
-    await createProjectVolume(hosts, 'db');
-    await composeUp(hosts, { mounts: ['db:/data'] });
-    expect(await problemsOf(hosts)).toEqual([]);
-    await replaceDb(hosts, createProjectVolume, async () => {
+  furtherTest(
+    'is one in a project that is not protected, also if its host has seen it without the volume',
+    async () => {
+      const hosts = await PluginCluster.start();
+      await createProjectVolume(hosts, 'db');
+      await composeUp(hosts, { mounts: ['db:/data'] });
       expect(await problemsOf(hosts)).toEqual([]);
-    });
-    expect(await problemsOf(hosts)).toEqual(['volume-gone']);
-    await replaceDb(hosts);
-    expect(await problemsOf(hosts)).toEqual(['volume-gone']);
-    await hosts.openebs('project accept shop');
-    expect(await problemsOf(hosts)).toEqual([]);
-  });
+      await replaceDb(hosts, createProjectVolume, async () => {
+        expect(await problemsOf(hosts)).toEqual([]);
+      });
+      expect(await problemsOf(hosts)).toEqual(['volume-gone']);
+      await replaceDb(hosts);
+      expect(await problemsOf(hosts)).toEqual(['volume-gone']);
+      await hosts.openebs('project accept shop');
+      expect(await problemsOf(hosts)).toEqual([]);
+    },
+  );
 
   it('is back after a rollback of the data, although a snapshot has the empty one', async () => {
     const hosts = await startShop(3_600_000);
@@ -81,24 +85,27 @@ describe('a volume that an empty one has replaced', () => {
     expect([(await hosts.read('db'))?.id, await problemsOf(hosts)]).toEqual([id, []]);
   });
 
-  it('is one if the Compose file has lost its driver', async () => {
+  furtherTest('is one if the Compose file has lost its driver', async () => {
     const hosts = await startShop();
     await replaceDb(hosts, createLocal);
     expect(await problemsOf(hosts)).toEqual(['volume-gone']);
   });
 
-  it('is one again after the former volume was accepted as lost, restored, and removed', async () => {
-    const hosts = await startShop(3_600_000);
-    const { id } = (await hosts.read('db'))!;
-    await replaceDb(hosts);
-    await hosts.openebs('project accept shop');
-    await hosts.openebs(`volume restore ${id} --replace`);
-    expect(await problemsOf(hosts)).toEqual([]);
-    await replaceDb(hosts);
-    expect(await problemsOf(hosts)).toEqual(['volume-replaced']);
-  });
+  furtherTest(
+    'is one again after the former volume was accepted as lost, restored, and removed',
+    async () => {
+      const hosts = await startShop(3_600_000);
+      const { id } = (await hosts.read('db'))!;
+      await replaceDb(hosts);
+      await hosts.openebs('project accept shop');
+      await hosts.openebs(`volume restore ${id} --replace`);
+      expect(await problemsOf(hosts)).toEqual([]);
+      await replaceDb(hosts);
+      expect(await problemsOf(hosts)).toEqual(['volume-replaced']);
+    },
+  );
 
-  it('is one if it is a local volume that the protection keeps', async () => {
+  furtherTest('is one if it is a local volume that the protection keeps', async () => {
     const hosts = await PluginCluster.start();
     await createLocal(hosts, 'db');
     await composeUp(hosts, { mounts: ['db:/data'] });
@@ -113,7 +120,7 @@ describe('a volume that an empty one has replaced', () => {
     expect(await problemsOf(hosts)).toEqual([]);
   });
 
-  it('is none after "protect" and "unprotect", which replace volumes with their data', async () => {
+  furtherTest('is none after "protect" and "unprotect", which replace volumes with their data', async () => {
     const hosts = await PluginCluster.start();
     await createLocal(hosts, 'db');
     await composeUp(hosts, { mounts: ['db:/data', '/srv/shop/files:/files'] });
@@ -135,17 +142,19 @@ describe('another place at the path of a volume', () => {
     expect(await problemsOf(hosts)).toEqual([]);
   });
 
-  it.for([
-    ['the volume is mounted elsewhere too', ['/srv/shop/new:/data', 'db:/old']],
-    ['the service needs no data any more', []],
-    ['the volume has another path in the container', ['db:/var/data']],
-  ] as const)('is none if %s', async ([, mounts]) => {
+  it.for(
+    sampleOf([
+      ['the volume is mounted elsewhere too', ['/srv/shop/new:/data', 'db:/old']],
+      ['the service needs no data any more', []],
+      ['the volume has another path in the container', ['db:/var/data']],
+    ] as const),
+  )('is none if %s', async ([, mounts]) => {
     const hosts = await startShop();
     await composeUp(hosts, { mounts });
     expect(await problemsOf(hosts)).toEqual([]);
   });
 
-  it('is none if it is a clone', async () => {
+  furtherTest('is none if it is a clone', async () => {
     const hosts = await startShop();
     await hosts.openebs('snapshot create db good');
     await createProjectVolume(hosts, 'copy', { options: { from: 'db@good' } });
@@ -174,7 +183,7 @@ describe('a deleted file', () => {
     expect(await hosts.openebs('project repair shop')).toContain('no file of project shop is deleted');
   });
 
-  it('comes back with the whole directory', async () => {
+  furtherTest('comes back with the whole directory', async () => {
     const { files, hosts } = await startWithEnv();
     const before = new Map(files);
     files.clear();
@@ -191,7 +200,7 @@ describe('a deleted file', () => {
     expect([...files.keys()]).toEqual(['/srv/shop/compose.yaml']);
   });
 
-  it('stays accepted for a deployment that writes it, and deletes it, each time', async () => {
+  furtherTest('stays accepted for a deployment that writes it, and deletes it, each time', async () => {
     const { files, hosts } = await startWithEnv();
     files.delete(ENV);
     await hosts.openebs('project accept shop');
@@ -202,7 +211,7 @@ describe('a deleted file', () => {
     expect(await problemsOf(hosts)).toEqual([]);
   });
 
-  it('is no problem after a rename of the Compose file, or after "down"', async () => {
+  furtherTest('is no problem after a rename of the Compose file, or after "down"', async () => {
     const { files, hosts } = await startWithEnv();
     files.set('/srv/shop/compose.yml', files.get('/srv/shop/compose.yaml')!).delete('/srv/shop/compose.yaml');
     expect(await problemsOf(hosts)).toEqual([]);

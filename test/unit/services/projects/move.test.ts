@@ -21,6 +21,7 @@ import { type ComposeFile, deploymentOf } from '../../../fakes/services/projects
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import { LARGE } from '../../../fakes/user-disk.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const COMPOSE_FILE = '/srv/shop/compose.yaml';
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
@@ -83,7 +84,7 @@ it('succeeds if a deleted file of an image comes back, and names it', async () =
   expect(remarks.join()).toContain('have come back: /app/install (');
 });
 
-it('takes along the protection of a project without volumes, there and back', async () => {
+furtherTest('takes along the protection of a project without volumes, there and back', async () => {
   const protection = {
     since: '2026-01-01T00:00:00Z',
     options: { failover: 'true' },
@@ -146,16 +147,19 @@ it('tells the snapshots of a project without volumes from those of another with 
   expect([inTheWay('own'), inTheWay('other'), inTheWay()]).toEqual([[], ['good'], ['good']]);
 });
 
-it('takes along the files that its Compose files name, also if it begins on another host', async () => {
-  const named = {
-    '/srv/shop/db/compose.yaml': 'services: { db: { env_file: db.env } }',
-    '/srv/shop/db/db.env': 'A=1',
-  };
-  for (const [path, text] of Object.entries({ [COMPOSE_FILE]: 'include: [db/compose.yaml]', ...named }))
-    cluster.files.one.set(path, text);
-  expect(await ended(begin({}, 'two'))).toMatchObject({ state: 'succeeded' });
-  expect(Object.fromEntries(cluster.files.two)).toMatchObject(named);
-});
+furtherTest(
+  'takes along the files that its Compose files name, also if it begins on another host',
+  async () => {
+    const named = {
+      '/srv/shop/db/compose.yaml': 'services: { db: { env_file: db.env } }',
+      '/srv/shop/db/db.env': 'A=1',
+    };
+    for (const [path, text] of Object.entries({ [COMPOSE_FILE]: 'include: [db/compose.yaml]', ...named }))
+      cluster.files.one.set(path, text);
+    expect(await ended(begin({}, 'two'))).toMatchObject({ state: 'succeeded' });
+    expect(Object.fromEntries(cluster.files.two)).toMatchObject(named);
+  },
+);
 
 it('takes along a small place to which it writes, as that is after the stop', async () => {
   const settings = '/srv/shop/settings.ini';
@@ -262,7 +266,7 @@ describe('a move', () => {
     expect(JSON.stringify(await cluster.memory.range(ctx, keys.root))).not.toContain('top-secret');
   });
 
-  it('gives a volume its labels although the new engine has seen it without them', async () => {
+  furtherTest('gives a volume its labels although the new engine has seen it without them', async () => {
     await cluster.two.engine.create(ctx, 'volumes', 'data', { Driver: 'openebs' });
     await moved();
     expect(cluster.two.engine.volumes.get('data')).toMatchObject({
@@ -549,7 +553,7 @@ describe('a project runs on its old host again', () => {
       }),
   };
 
-  it.each(Object.entries(failures))('if it does not start there: %s', async (text, prepare) => {
+  it.each(sampleOf(Object.entries(failures)))('if it does not start there: %s', async (text, prepare) => {
     const ids = () => [...cluster.one.engine.containers.values()].map(({ id }) => id);
     const before = ids();
     prepare();
@@ -568,7 +572,7 @@ describe('a project runs on its old host again', () => {
     await expectOnlyOn('two');
   });
 
-  it('and gets its volumes back with one more stop', async () => {
+  furtherTest('and gets its volumes back with one more stop', async () => {
     cluster.two.engine.troubles.set('shop-web', EXITED);
     await ended(begin());
     cluster.history.length = 0;
@@ -586,7 +590,7 @@ describe('a project runs on its old host again', () => {
     await expectOnlyOn('one');
   });
 
-  it('also if a prune has removed its stopped containers and its network', async () => {
+  furtherTest('also if a prune has removed its stopped containers and its network', async () => {
     cluster.inPass = (pass) => {
       if (pass === 'last') pruneOldHost();
     };
@@ -595,7 +599,7 @@ describe('a project runs on its old host again', () => {
     await expectOnlyOn('one');
   });
 
-  it('when the new host has removed it, even if it refuses that at first', async () => {
+  furtherTest('when the new host has removed it, even if it refuses that at first', async () => {
     const { engine } = cluster.two;
     engine.troubles.set('shop-web', EXITED);
     engine.failing = 'remove shop-db';
@@ -705,25 +709,27 @@ describe('a plugin that is killed', () => {
     await one.settled();
   }
 
-  it.each<FailPoint>([
-    'after project has sent an image',
-    'after child has begun',
-    'after a container has stopped',
-    'after project move: copying the last changes',
-    'after a container was recreated',
-    'after a container has started',
-    'after project has left its host',
-    'after project has sent a snapshot',
-    'after project move: cleaning up the old host',
-    'after project move: finishing',
-  ])('%s finishes the move, with its snapshots', async (point) => {
+  it.each<FailPoint>(
+    sampleOf([
+      'after project has sent an image',
+      'after child has begun',
+      'after a container has stopped',
+      'after project move: copying the last changes',
+      'after a container was recreated',
+      'after a container has started',
+      'after project has left its host',
+      'after project has sent a snapshot',
+      'after project move: cleaning up the old host',
+      'after project move: finishing',
+    ]),
+  )('%s finishes the move, with its snapshots', async (point) => {
     await takeSnapshot('good');
     await killAt(point);
     await expectOnlyOn('two');
     expect((await cluster.two.service.describe(ctx, 'shop')).snapshots).toMatchObject([{ name: 'good' }]);
   });
 
-  it.each<FailPoint>(['after a container has started', 'after project has cleared the new host'])(
+  it.each<FailPoint>(sampleOf(['after a container has started', 'after project has cleared the new host']))(
     '%s finishes the way back',
     async (point) => {
       cluster.two.engine.troubles.set('shop-web', EXITED);
@@ -732,7 +738,7 @@ describe('a plugin that is killed', () => {
     },
   );
 
-  it('on the way back starts the containers that it has created after a prune', async () => {
+  furtherTest('on the way back starts the containers that it has created after a prune', async () => {
     cluster.inPass = (pass) => {
       if (pass === 'last') pruneOldHost();
     };
@@ -761,7 +767,7 @@ describe('a plugin that is killed', () => {
     },
   );
 
-  it.each(['none', 'the first step'])(
+  it.each(sampleOf(['none', 'the first step']))(
     'and finds older records with %s of the move, never runs it twice',
     async (kept) => {
       const { one, memory } = cluster;
@@ -792,7 +798,7 @@ describe('a plugin that is killed', () => {
   );
 });
 
-it('a container that restarts once, or whose health is not known yet, gets time', async () => {
+furtherTest('a container that restarts once, or whose health is not known yet, gets time', async () => {
   const { engine } = cluster.one;
   const { containers } = await observeContainers(ctx, engine, 'shop');
   const states = [

@@ -9,6 +9,7 @@ import { deploymentOf } from '../../../fakes/services/projects/project-host.js';
 import { projectsOf } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const PATH = '/srv/shop/data';
 const EXITED = { State: { Running: false, ExitCode: 3 } };
@@ -94,7 +95,7 @@ describe('a move', () => {
     expectOnlyOn('one');
   });
 
-  it.each<FailPoint>(['after a path is unmounted', 'after project has left its host'])(
+  it.each<FailPoint>(sampleOf(['after a path is unmounted', 'after project has left its host']))(
     'ends after a crash %s',
     async (point) => {
       const { one } = cluster;
@@ -108,7 +109,7 @@ describe('a move', () => {
     },
   );
 
-  it('ends although somebody starts the old container at the last moment', async () => {
+  furtherTest('ends although somebody starts the old container at the last moment', async () => {
     const { engine, host } = cluster.one;
     host.duringPoint = (point) => {
       if (point === 'after project move: starting the containers')

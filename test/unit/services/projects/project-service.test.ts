@@ -18,7 +18,7 @@ import { createMemoryState } from '../../../fakes/memory-state.js';
 import { ctx, type SharedCluster } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { untilTrue } from '../../../support/eventually.js';
-import { isInSample } from '../../../support/exhaustive.js';
+import { furtherTest, isInSample, sampleOf } from '../../../support/exhaustive.js';
 
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
 const web = {
@@ -187,7 +187,7 @@ describe('a rollback', () => {
     ]);
   });
 
-  it('does not report the containers that it replaces as removed by a user', async () => {
+  furtherTest('does not report the containers that it replaces as removed by a user', async () => {
     await succeeded(beginSnapshot('good'));
     await update();
     shop.host.duringPoint = async (point) => {
@@ -201,7 +201,7 @@ describe('a rollback', () => {
     expect((await shop.process.operations.get(ctx, operation)).remarks).toEqual([]);
   });
 
-  it('starts the containers that did not change after a prune of their networks', async () => {
+  furtherTest('starts the containers that did not change after a prune of their networks', async () => {
     const before = stateOf();
     await succeeded(beginSnapshot('good'));
     shop.host.duringPoint = (point) => {
@@ -225,7 +225,7 @@ describe('a rollback', () => {
     ]);
   });
 
-  it('waits for a database that a service needs only through one that has ended', async () => {
+  furtherTest('waits for a database that a service needs only through one that has ended', async () => {
     const chain = { db, migrate: { image: 'db:1', dependsOn: 'db' }, web: { ...web, dependsOn: 'migrate' } };
     await shop.up(chain);
     shop.engine.containers.get('shop-migrate')!.isRunning = false;
@@ -243,7 +243,7 @@ describe('a rollback', () => {
     ]);
   });
 
-  it.for(['stays', 'is removed'])(
+  it.for(sampleOf(['stays', 'is removed']))(
     'gives no tag to the outdated image of a container that %s',
     async (fate) => {
       const file = { ...first, tools: { image: web.image, dependsOn: 'web' } };
@@ -334,10 +334,12 @@ describe('a rollback', () => {
     expect(await snapshotNames()).toEqual(['good']);
   });
 
-  it.for([
-    ['its host is renamed', 'renamed', 'other'],
-    ['a second host gets the name of its host', 'web', 'web'],
-  ] as const)('succeeds if %s during the copy', async ([, ownName, otherName]) => {
+  it.for(
+    sampleOf([
+      ['its host is renamed', 'renamed', 'other'],
+      ['a second host gets the name of its host', 'web', 'web'],
+    ] as const),
+  )('succeeds if %s during the copy', async ([, ownName, otherName]) => {
     // Only a host of a cluster follows the names of hosts.
     await shop.host.close();
     const memory = createMemoryState();
@@ -423,7 +425,7 @@ describe('a rollback', () => {
     expect(stateOf()).toEqual(before);
   });
 
-  it('that has failed after it used up a snapshot can be repeated', async () => {
+  furtherTest('that has failed after it used up a snapshot can be repeated', async () => {
     await succeeded(beginSnapshot('good'));
     const before = stateOf();
     await update();
@@ -534,7 +536,7 @@ describe('a rollback after new volumes have taken the names', () => {
     expect(volumeNames()).toEqual(['data', 'files']);
   });
 
-  it('finds a former volume that the user has restored under another name', async () => {
+  furtherTest('finds a former volume that the user has restored under another name', async () => {
     await replaceVolumes();
     await shop.restoreVolume(
       shop.process.trashService.list().find(({ name }) => name === 'data')!.id,
@@ -562,27 +564,30 @@ describe('a rollback after new volumes have taken the names', () => {
     expect(inTrash()).toEqual(['data', 'files']);
   });
 
-  it('needs no room for snapshots of the volumes that it sets aside, nor does its way back', async () => {
-    await replaceVolumes();
-    [shop.room, shop.exchanges] = [0, ['data-good', 'files-good']];
-    const { keptAs } = await succeeded(beginRollback('good', first));
-    expect(stateOf().data).toEqual(['old rows', 'old files']);
-    expect(namesInVolume(`data-${keptAs}`)).toEqual([]);
-    expect((await shop.settled())?.remarks.join('; ')).toContain(
-      'no room for a snapshot of the newer volume data',
-    );
-    expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
+  furtherTest(
+    'needs no room for snapshots of the volumes that it sets aside, nor does its way back',
+    async () => {
+      await replaceVolumes();
+      [shop.room, shop.exchanges] = [0, ['data-good', 'files-good']];
+      const { keptAs } = await succeeded(beginRollback('good', first));
+      expect(stateOf().data).toEqual(['old rows', 'old files']);
+      expect(namesInVolume(`data-${keptAs}`)).toEqual([]);
+      expect((await shop.settled())?.remarks.join('; ')).toContain(
+        'no room for a snapshot of the newer volume data',
+      );
+      expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
 
-    shop.contents.set('data', 'written after the rollback');
-    await shop.removeVolume(`files-${keptAs}`);
-    const back = await succeeded(beginRollback(keptAs, first));
-    expect(back).toMatchObject({ volumes: [], unchangedVolumes: ['data', 'files'], skippedVolumes: [] });
-    expect(stateOf().data).toEqual(['new rows', 'new files']);
-    // Now they are in place.
-    await succeeded(beginRollback(keptAs, first));
-    await succeeded(beginRollback(back.keptAs, first));
-    expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
-  });
+      shop.contents.set('data', 'written after the rollback');
+      await shop.removeVolume(`files-${keptAs}`);
+      const back = await succeeded(beginRollback(keptAs, first));
+      expect(back).toMatchObject({ volumes: [], unchangedVolumes: ['data', 'files'], skippedVolumes: [] });
+      expect(stateOf().data).toEqual(['new rows', 'new files']);
+      // Now they are in place.
+      await succeeded(beginRollback(keptAs, first));
+      await succeeded(beginRollback(back.keptAs, first));
+      expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
+    },
+  );
 
   it('refuses a network share with the name, which it cannot set aside', async () => {
     await shop.downWithVolumes();
@@ -680,19 +685,22 @@ describe('a snapshot that cannot be used', () => {
     await expect(beginRollback('good', first)).rejects.toThrow('its image web:latest with the ID');
   });
 
-  it('is reported if it has the state before a rollback, also while its volume is only in the trash', async () => {
-    await succeeded(beginSnapshot('good'));
-    await replaceVolumes();
-    const { keptAs } = await succeeded(beginRollback('good', first));
-    const id = await shop.removeVolume(`data-${keptAs}`);
-    expect(await problems()).toEqual([
-      expect.stringMatching(/before the last rollback, is at risk: its volume data is in the trash/),
-    ]);
-    await purge(id);
-    expect(await problems()).toEqual([expect.stringContaining('before the last rollback, cannot be used')]);
-  });
+  furtherTest(
+    'is reported if it has the state before a rollback, also while its volume is only in the trash',
+    async () => {
+      await succeeded(beginSnapshot('good'));
+      await replaceVolumes();
+      const { keptAs } = await succeeded(beginRollback('good', first));
+      const id = await shop.removeVolume(`data-${keptAs}`);
+      expect(await problems()).toEqual([
+        expect.stringMatching(/before the last rollback, is at risk: its volume data is in the trash/),
+      ]);
+      await purge(id);
+      expect(await problems()).toEqual([expect.stringContaining('before the last rollback, cannot be used')]);
+    },
+  );
 
-  it('advises a name that is still free, for as long as its volume is in the trash', async () => {
+  furtherTest('advises a name that is still free, for as long as its volume is in the trash', async () => {
     await succeeded(beginSnapshot('good'));
     await replaceVolumes();
     const { keptAs } = await succeeded(beginRollback('good', first));
@@ -945,7 +953,7 @@ describe('a plugin that is killed', () => {
     );
   }, 120_000);
 
-  it('while a rollback renames volumes finishes it, and loses neither state', async () => {
+  furtherTest('while a rollback renames volumes finishes it, and loses neither state', async () => {
     const prepare = async () => {
       await succeeded(beginSnapshot('good'));
       await replaceVolumes();
@@ -960,7 +968,7 @@ describe('a plugin that is killed', () => {
     expect(await atEachPoint(prepare, () => beginRollback('good', first), check, { points })).toHaveLength(4);
   });
 
-  it('in a removal finishes it when the command is repeated', async () => {
+  furtherTest('in a removal finishes it when the command is repeated', async () => {
     const remove = () => shop.service.remove(ctx, 'shop', 'good');
     const check = async () => {
       await remove();

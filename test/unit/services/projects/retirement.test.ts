@@ -7,6 +7,7 @@ import type { ProjectReport } from '../../../../src/services/projects/reports.js
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 let cluster: ProjectCluster;
 
@@ -52,10 +53,12 @@ it('continues after a crash, and does not move a project twice', async () => {
   expect(await storingHosts()).toEqual(['two', 'two']);
 });
 
-it.each([
-  ['data', 'one'],
-  ['spare', 'two'],
-])('is found by a repeated request, and its cancellation ends the move of %s', async (held, hostOfData) => {
+it.each(
+  sampleOf([
+    ['data', 'one'],
+    ['spare', 'two'],
+  ]),
+)('is found by a repeated request, and its cancellation ends the move of %s', async (held, hostOfData) => {
   const reached = Promise.withResolvers<undefined>();
   cluster.inPass = async (_pass, volume, signal) => {
     if (volume !== held) return;
@@ -97,7 +100,7 @@ it('waits until the new host protects the project', async () => {
   expect(reports).toHaveBeenCalledTimes(2);
 });
 
-it('takes along a file that the Compose file has named since the last update', async () => {
+furtherTest('takes along a file that the Compose file has named since the last update', async () => {
   cluster.files.one.set('/srv/shop/compose.yaml', 'services: { db: {} }');
   await cluster.one.tracking.definitions.capture(ctx, 'shop');
   cluster.files.one

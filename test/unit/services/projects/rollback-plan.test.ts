@@ -9,6 +9,7 @@ import {
   ProjectHost,
 } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const web = { image: 'web:1', binds: ['/srv/photos:/photos'], password: 'top-secret' };
 const first: ComposeFile = { db: { image: 'db:1', binds: ['data:/data'] }, web };
@@ -220,7 +221,7 @@ describe('a rollback of the data alone', () => {
     expect(stateOf()).toEqual(['db:2', 'old rows']);
   });
 
-  it('takes the data that a rollback has kept, but none that one has given up', async () => {
+  furtherTest('takes the data that a rollback has kept, but none that one has given up', async () => {
     await takeSnapshot('updated');
     expect(await newestData()).toBe('updated');
     const { keptAs } = await rollBack('good', true);
@@ -231,7 +232,7 @@ describe('a rollback of the data alone', () => {
     expect(await newestData()).toBe('good');
   });
 
-  it.each([undefined, { snapshot: 'deleted', keepData: false }])(
+  it.each(sampleOf([undefined, { snapshot: 'deleted', keepData: false }]))(
     'trusts only later snapshots if a rollback has the unknown target %j',
     async (rollback) => {
       const { store } = shop.service.deps;
@@ -283,7 +284,7 @@ describe('the other containers of the host', () => {
     ]);
   });
 
-  it('leave the name of the former image to later snapshots', async () => {
+  furtherTest('leave the name of the former image to later snapshots', async () => {
     const former = shop.engine.tags.get('db:1');
     shop.pull('db:1', 'newer');
     await createOther('wiki', { Image: 'db:1' });

@@ -1,7 +1,6 @@
 /** Snapshots and rollbacks of the small directories of a project, on a real file system. */
 import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { HostDisk } from '../../../../src/dataplane/user-files/disk.js';
@@ -13,6 +12,8 @@ import type { ProjectSnapshotView } from '../../../../src/services/projects/proj
 import { deploymentOf, ProjectHost } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const CONFIG = '/srv/shop/config';
 const SETTINGS = '/srv/shop/settings.ini';
@@ -62,7 +63,7 @@ async function rollBack(
 }
 
 beforeEach(async () => {
-  root = fs.mkdtempSync(join(tmpdir(), 'small-'));
+  root = fs.mkdtempSync(join(MEMORY_DIRECTORY, 'small-'));
   write(`${CONFIG}/app.conf`, 'old');
   write(`${CONFIG}/sub/key`, 'own');
   write(SETTINGS, 'old');
@@ -134,7 +135,7 @@ it('writes through no link, opens no pipe, and restores no setuid', async () => 
   expect(listing().filter((line) => !line.includes('program'))).toEqual(before);
 });
 
-it('brings back a directory that was deleted', async () => {
+furtherTest('brings back a directory that was deleted', async () => {
   const before = listing();
   await snapshot('good');
   fs.rmSync(at(CONFIG), { recursive: true });
@@ -151,15 +152,18 @@ it('leaves them as they are if the rollback keeps the data', async () => {
   expect(listing()).toEqual(newer);
 });
 
-it.each(['consume', 'Inbox'])('deletes no file that another program has put into ./%s', async (name) => {
-  const inbox = `/srv/shop/${name}`;
-  write(`${inbox}/first.pdf`, 'scan');
-  await shop.up({ db: { ...file.db, binds: [...binds, `${inbox}:/in`] } });
-  expect((await snapshot('good')).leftBehind).toEqual([inbox]);
-  for (const directory of [inbox, CONFIG]) write(`${directory}/second.pdf`, 'scan');
-  await rollBack('good');
-  expect([inbox, CONFIG].map((one) => fs.existsSync(at(`${one}/second.pdf`)))).toEqual([true, false]);
-});
+it.each(sampleOf(['consume', 'Inbox']))(
+  'deletes no file that another program has put into ./%s',
+  async (name) => {
+    const inbox = `/srv/shop/${name}`;
+    write(`${inbox}/first.pdf`, 'scan');
+    await shop.up({ db: { ...file.db, binds: [...binds, `${inbox}:/in`] } });
+    expect((await snapshot('good')).leftBehind).toEqual([inbox]);
+    for (const directory of [inbox, CONFIG]) write(`${directory}/second.pdf`, 'scan');
+    await rollBack('good');
+    expect([inbox, CONFIG].map((one) => fs.existsSync(at(`${one}/second.pdf`)))).toEqual([true, false]);
+  },
+);
 
 const refusals: Record<string, () => unknown> = {
   'it has more than 1 MiB': () => {

@@ -12,7 +12,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { State } from '../../../../src/cluster/state/state.js';
@@ -39,6 +38,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { DiskModel } from '../../../support/disk-model.js';
 import { stub } from '../../../support/stub.js';
 import type { Core } from '../../../../src/services/core.js';
+import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 2 * MIB;
@@ -58,7 +58,7 @@ const peer = { name: 'two-11111111', address: '10.0.0.2' };
 
 /** A host with the blank disks `first` and `second`. */
 class Host {
-  readonly root = mkdtempSync(path.join(tmpdir(), 'member-'));
+  readonly root = mkdtempSync(path.join(MEMORY_DIRECTORY, 'member-'));
   readonly paths = createHostPaths(this.root, '/mnt');
   readonly first = path.join(this.root, 'sdb');
   readonly second = path.join(this.root, 'sdc');

@@ -23,6 +23,7 @@ import { NODES, type PluginParts } from '../../../fakes/services/snapshots/snaps
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 
 const LABELS = { project: 'shop' };
 
@@ -237,7 +238,7 @@ describe.each([
     return cluster.ended(operation);
   }
 
-  it.each([...common, own])('finishes after a crash %s', async (point) => {
+  it.each(sampleOf([...common, own]))('finishes after a crash %s', async (point) => {
     const cluster = await PopulatingCluster.start();
     expect(await dieAt(cluster, point)).toMatchObject({ state: 'succeeded' });
     expect(await cluster.contentOf(volume)).toBe('new');

@@ -15,6 +15,7 @@ import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../support/exhaustive.js';
 
 const GIB = 2 ** 30;
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -130,15 +131,18 @@ it.each([
   },
 );
 
-it('does not advise --restart to the user of another operation, whose command has no such option', async () => {
-  const cluster = await start();
-  await cluster.run('one', 'app', 'db');
-  const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
-  const id = await beginParent(cluster);
-  await operations.change(ctx, id, (now) => ({ ...now, step: 'switch' }));
-  const rollback = await begin(cluster, { restart: false, parent: { id, child: 'db', step: 'switch' } });
-  expect((await cluster.ended(rollback)).error).toMatch(/stop the containers first$/);
-});
+furtherTest(
+  'does not advise --restart to the user of another operation, whose command has no such option',
+  async () => {
+    const cluster = await start();
+    await cluster.run('one', 'app', 'db');
+    const operations = await cluster.on('two', (plugin) => Promise.resolve(plugin.operations));
+    const id = await beginParent(cluster);
+    await operations.change(ctx, id, (now) => ({ ...now, step: 'switch' }));
+    const rollback = await begin(cluster, { restart: false, parent: { id, child: 'db', step: 'switch' } });
+    expect((await cluster.ended(rollback)).error).toMatch(/stop the containers first$/);
+  },
+);
 
 it('lets no host stop containers for an operation that has not reserved their volume', async () => {
   const cluster = await start();
@@ -343,13 +347,15 @@ const ofContainers: FailPoint[] = [
   'before container start',
 ];
 
-it.each<[Node, FailPoint]>([
-  ...steps.map((step): [Node, FailPoint] => ['one', `after rollback: ${step}`]),
-  ...ofContainers.flatMap((point): [Node, FailPoint][] => [
-    ['one', point],
-    ['two', point],
+it.each<[Node, FailPoint]>(
+  sampleOf([
+    ...steps.map((step): [Node, FailPoint] => ['one', `after rollback: ${step}`]),
+    ...ofContainers.flatMap((point): [Node, FailPoint][] => [
+      ['one', point],
+      ['two', point],
+    ]),
   ]),
-])(
+)(
   'rolls both volumes back once, and starts the containers, after host %s was killed %s',
   async (node, point) => {
     const cluster = await start();
@@ -451,26 +457,25 @@ it('keeps the snapshot if the copy fails for another reason than space', async (
   expect(await cluster.snapshotsOf('db')).toEqual(['first']);
 });
 
-it.each<FailPoint>([...steps.map((step): FailPoint => `after rollback: ${step}`), 'before rollback record'])(
-  'exchanges once, and reports it, after its host was killed %s',
-  async (point) => {
-    const cluster = await startWithoutRoom();
-    cluster.hosts.one.atPoint = (reached) => reached === point;
-    const operation = await begin(cluster);
-    await cluster.restart('one');
-    const { state, remarks } = await cluster.ended(operation);
-    expect({ state, remarks }).toEqual({
-      state: 'succeeded',
-      remarks: [expect.stringContaining('db@first became') as string],
-    });
-    const { id, replicas } = (await cluster.read('db'))!;
-    expect(await cluster.contentOf('db')).toBe('old');
-    expect(cluster.world.snapshots.get(id)?.map(({ data }) => data.content)).toEqual(['new']);
-    expect(replicas[0].generation).toBe(2);
-  },
-);
+it.each<FailPoint>(
+  sampleOf([...steps.map((step): FailPoint => `after rollback: ${step}`), 'before rollback record']),
+)('exchanges once, and reports it, after its host was killed %s', async (point) => {
+  const cluster = await startWithoutRoom();
+  cluster.hosts.one.atPoint = (reached) => reached === point;
+  const operation = await begin(cluster);
+  await cluster.restart('one');
+  const { state, remarks } = await cluster.ended(operation);
+  expect({ state, remarks }).toEqual({
+    state: 'succeeded',
+    remarks: [expect.stringContaining('db@first became') as string],
+  });
+  const { id, replicas } = (await cluster.read('db'))!;
+  expect(await cluster.contentOf('db')).toBe('old');
+  expect(cluster.world.snapshots.get(id)?.map(({ data }) => data.content)).toEqual(['new']);
+  expect(replicas[0].generation).toBe(2);
+});
 
-it('grows the older file system after an exchange that a crash has interrupted', async () => {
+furtherTest('grows the older file system after an exchange that a crash has interrupted', async () => {
   const cluster = await start();
   await cluster.ended(
     await cluster.on('one', (one) => beginResize(ctx, { ...one.deps, ...one }, 'db', '3G')),

@@ -12,8 +12,9 @@ import { storingNode } from '../../../../src/volumes/records/volume.js';
 import { Machine } from '../../../fakes/two-hosts.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { createRandom, pickByWeight } from '../../../support/random.js';
+import { runsOf } from '../../../support/exhaustive.js';
 
-const runs = Number(process.env['ADOPTION_RUNS'] ?? '4');
+const runs = Number(process.env['ADOPTION_RUNS'] ?? runsOf(16));
 const onlySeed = process.env['HISTORY_SEED'];
 /** Few, so that the hosts often want the same volume. */
 const NAMES = ['aa', 'aa', 'aa', 'bb', 'cc'];

@@ -19,6 +19,7 @@ import { engineWith } from '../../../fakes/volume-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
+import { isInSample } from '../../../support/exhaustive.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -788,17 +789,17 @@ describe('two commands at once', () => {
 });
 
 describe('a process that dies at any point', () => {
-  /** Runs the operation once for each of its fail points, each time on new hosts. Returns the points. */
+  /** Kills the operation at each fail point of the sample, each time on new hosts. Returns all its points. */
   async function killEverywhere(
     prepare: () => Promise<string>,
     operation: (id: string) => Promise<unknown>,
     check: (id: string) => Promise<void>,
   ): Promise<FailPoint[]> {
-    const points: FailPoint[] = [];
-    for (;;) {
+    for (let at = 0; ; at += 1) {
+      if (!isInSample(at)) continue;
       const id = await prepare();
-      let left = points.length;
-      host.atPoint = (point) => left-- === 0 && points.push(point) > 0;
+      const points: FailPoint[] = [];
+      host.atPoint = (point) => points.push(point) === at + 1;
       const hasDied = await Promise.race([operation(id).then(() => false), home.died.then(() => true)]);
       host.atPoint = null;
       if (!hasDied) return points;

@@ -11,6 +11,7 @@ import {
 } from '../../../../../src/registrator/backends/common.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
+import { sampleOf } from '../../../../support/exhaustive.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const OWNERS = 130;
@@ -44,7 +45,7 @@ it.each([['mixed'], ['min'], ['first'], ['union']] as const)(
   },
 );
 
-it.each(['min', 'first', 'union'] as const)(
+it.each(sampleOf(['min', 'first', 'union'] as const))(
   `a key with ${String(OWNERS)} owners changes with the value of each owner, and is removed with the last owner: %s`,
   async (merge) => {
     const state = createMemoryState();

@@ -15,10 +15,11 @@ import { records } from '../../../../../src/cluster/state/records.js';
 import type { Entry, State } from '../../../../../src/cluster/state/state.js';
 import { AppError } from '../../../../../src/errors.js';
 import { createRandom, type Random } from '../../../../support/random.js';
+import { runsOf } from '../../../../support/exhaustive.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const runs = Number(process.env['PROPOSAL_RUNS'] ?? '80');
+const runs = Number(process.env['PROPOSAL_RUNS'] ?? runsOf(160));
 const onlySeed = process.env['PROPOSAL_SEED'];
 
 const names = ['a', 'b', 'c'].map((name) => `/reg/${name}`);

@@ -23,6 +23,7 @@ import {
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const PLACES = { keep: ['app:/index'] };
 const VOLUME = 'wiki_cache-original';
@@ -87,30 +88,29 @@ it('lists the originals, asks, deletes them, and says what it has freed', async 
   });
 });
 
-it('names the command once at the end of protect', async () => {
+furtherTest('names the command once at the end of protect', async () => {
   const { remarks } = (await protect(await start(), PLACES))!;
   expect(remarks).toEqual([expect.stringMatching(/project prune wiki$/), expect.stringMatching(/^took/)]);
 });
 
-it.each<FailPoint>(['after import has removed the local volume', 'after import: replacing the volumes'])(
-  'lists each original once after a crash %s, but not before the import has ended',
-  async (point) => {
-    const host = await start();
-    host.hosts.one.atPoint = (reached) => reached === point;
-    const during: string[][] = [];
-    host.hosts.one.duringPoint = async (reached) => {
-      if (reached === 'after import: opening the volumes') during.push(await namesOn(host));
-    };
-    const id = (await beginProtection(host, PLACES))!;
-    await host.restart('one');
-    await host.ended({ id });
-    expect(during).toEqual([[]]);
-    expect(await namesOn(host)).toEqual(hiddenOn(host).toSorted());
-    expect(hiddenOn(host)).toHaveLength(2);
-  },
-);
+it.each<FailPoint>(
+  sampleOf(['after import has removed the local volume', 'after import: replacing the volumes']),
+)('lists each original once after a crash %s, but not before the import has ended', async (point) => {
+  const host = await start();
+  host.hosts.one.atPoint = (reached) => reached === point;
+  const during: string[][] = [];
+  host.hosts.one.duringPoint = async (reached) => {
+    if (reached === 'after import: opening the volumes') during.push(await namesOn(host));
+  };
+  const id = (await beginProtection(host, PLACES))!;
+  await host.restart('one');
+  await host.ended({ id });
+  expect(during).toEqual([[]]);
+  expect(await namesOn(host)).toEqual(hiddenOn(host).toSorted());
+  expect(hiddenOn(host)).toHaveLength(2);
+});
 
-it.each(['hide', 'inspect'])(
+it.each(sampleOf(['hide', 'inspect']))(
   "takes an original out of Docker's volumes, also after a failure of the job %s, unless a container has it",
   async (failing) => {
     const [host] = await startProtected();
@@ -137,7 +137,7 @@ it('lists nothing of an import that was undone', async () => {
   expect(await host.tracking.store.originals('wiki')).toEqual([]);
 });
 
-it('finds them, also by the directory, after the host has forgotten the project', async () => {
+furtherTest('finds them, also by the directory, after the host has forgotten the project', async () => {
   const [host, hidden] = await startProtected();
   host.engine.containers.clear();
   await host.tracking.store.forget('wiki');
@@ -156,7 +156,7 @@ it('forgets what the user has deleted, and takes no other volume with that name 
   expect(await host.tracking.store.originals('wiki')).toEqual([]);
 });
 
-it('lists a directory again when its disk is back', async () => {
+furtherTest('lists a directory again when its disk is back', async () => {
   const [host, hidden] = await startProtected();
   for (const directory of [hidden, HIDING_PLACE]) host.engine.directories.delete(directory);
   expect(await namesOn(host)).toEqual([VOLUME]);
@@ -208,7 +208,7 @@ it('warns if the volume that has replaced an original is gone, also if a new one
   expect(asked).toContain('and possibly the only copy of some data?');
 });
 
-it('lists them without a warning after unprotect', async () => {
+furtherTest('lists them without a warning after unprotect', async () => {
   const [host] = await startProtected();
   host.allowRemovals();
   const id = await host.on('one', () => host.protections.unprotect(ctx, 'wiki'));
@@ -221,7 +221,7 @@ it('lists them without a warning after unprotect', async () => {
   });
 });
 
-it('inspect on the old host shows the originals that the moved project has left there', async () => {
+furtherTest('inspect on the old host shows the originals that the moved project has left there', async () => {
   const [host, hidden] = await startProtected();
   const originals = await listOn(host);
   const none = { files: [], facts: [], places: [], gaps: [], problems: [], notes: [] };

@@ -15,6 +15,7 @@ import {
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest } from '../../../../support/exhaustive.js';
 
 const FILES = new Map([['/app/app.db-wal', 4000]]);
 const TOO_LARGE = new Map([['/tmp/film', 2 * 2 ** 30]]);
@@ -58,7 +59,7 @@ it('keeps the container if they cannot be read', async () => {
   expect(appOf(host)).toMatchObject({ id, isRunning: true });
 });
 
-it('gives them again if a prune removes the successor before its start', async () => {
+furtherTest('gives them again if a prune removes the successor before its start', async () => {
   const host = await startWiki();
   appOf(host).written = FILES;
   const start = host.engine.startContainer.bind(host.engine);
@@ -104,7 +105,7 @@ it('starts a successor in which a deletion fails, and names the file', async () 
   expect(appOf(host)).toMatchObject({ written: FILES, isRunning: true });
 });
 
-it('gives none to a read-only container, which has only mountpoints', async () => {
+furtherTest('gives none to a read-only container, which has only mountpoints', async () => {
   const host = await startWiki();
   const app = Object.assign(appOf(host), { written: new Map([['/of-a-tmpfs', 0]]) });
   app.spec = { ...app.spec, HostConfig: { ...app.spec.HostConfig, ReadonlyRootfs: true } };

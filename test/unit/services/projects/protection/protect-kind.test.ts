@@ -12,6 +12,7 @@ import {
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const ONLY_DATA = { keep: ['cache', 'app:/index'] };
 const WITH_POOL = { ...ONLY_DATA, pool: 'fast' };
@@ -34,12 +35,14 @@ async function outcomeOf({ tracking: { store } }: ImportHost) {
 const converted = { converted: [`${DIRECTORY}/data`], snapshots: [] };
 const unprotected = { converted: undefined, snapshots: [] };
 
-it.each<FailPoint>([
-  'after project protect: converting the places',
-  'after move: copying',
-  'before project operation',
-  'after project protect: taking the first snapshot',
-])('converts, moves and takes the snapshot, each once, after a crash %s', async (point) => {
+it.each<FailPoint>(
+  sampleOf([
+    'after project protect: converting the places',
+    'after move: copying',
+    'before project operation',
+    'after project protect: taking the first snapshot',
+  ]),
+)('converts, moves and takes the snapshot, each once, after a crash %s', async (point) => {
   const host = await startWithVolumes();
   host.hosts.one.atPoint = (reached) => reached === point;
   const id = (await beginProtection(host, WITH_POOL))!;
@@ -89,15 +92,18 @@ it.each([
   expect(await outcomeOf(host)).toEqual(outcome);
 });
 
-it('knows its conversions, and says that it is protected, if a container does not come back', async () => {
-  const host = await startWiki();
-  host.engine.failing = 'start app';
-  expect(await protect(host, ONLY_DATA)).toMatchObject({
-    state: 'failed',
-    remarks: ['project wiki is protected all the same'],
-  });
-  expect(await outcomeOf(host)).toEqual(converted);
-});
+furtherTest(
+  'knows its conversions, and says that it is protected, if a container does not come back',
+  async () => {
+    const host = await startWiki();
+    host.engine.failing = 'start app';
+    expect(await protect(host, ONLY_DATA)).toMatchObject({
+      state: 'failed',
+      remarks: ['project wiki is protected all the same'],
+    });
+    expect(await outcomeOf(host)).toEqual(converted);
+  },
+);
 
 it('ends with the error and the remarks of a move that fails', async () => {
   const host = await startWithVolumes();
@@ -120,27 +126,30 @@ it('succeeds without a snapshot for which writers would wait, and says so', asyn
   expect(await outcomeOf(host)).toEqual(converted);
 });
 
-it('takes no snapshot without a volume, and adds later conversions to the earlier ones', async () => {
-  const host = await startWiki();
-  expect(await protect(host, { keep: [...ONLY_DATA.keep, 'data'] })).toMatchObject({
-    state: 'succeeded',
-    remarks: [],
-  });
-  expect(await outcomeOf(host)).toEqual({ converted: [], snapshots: [] });
-  await protect(host, { convert: ['data'] });
-  await protect(host, { convert: ['cache'] });
-  expect((await outcomeOf(host)).converted).toEqual([`${DIRECTORY}/data`, 'wiki_cache']);
-  expect(await protect(host)).toBeNull();
-});
+furtherTest(
+  'takes no snapshot without a volume, and adds later conversions to the earlier ones',
+  async () => {
+    const host = await startWiki();
+    expect(await protect(host, { keep: [...ONLY_DATA.keep, 'data'] })).toMatchObject({
+      state: 'succeeded',
+      remarks: [],
+    });
+    expect(await outcomeOf(host)).toEqual({ converted: [], snapshots: [] });
+    await protect(host, { convert: ['data'] });
+    await protect(host, { convert: ['cache'] });
+    expect((await outcomeOf(host)).converted).toEqual([`${DIRECTORY}/data`, 'wiki_cache']);
+    expect(await protect(host)).toBeNull();
+  },
+);
 
-it('takes the snapshot after a temporary error', async () => {
+furtherTest('takes the snapshot after a temporary error', async () => {
   const host = await startWiki();
   vi.spyOn(host.projects, 'estimate').mockRejectedValueOnce(new AppError('unavailable', 'the engine starts'));
   await protect(host, ONLY_DATA);
   expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
 });
 
-it('lets a request that waits for the import go before the snapshot', async () => {
+furtherTest('lets a request that waits for the import go before the snapshot', async () => {
   const host = await startWiki();
   let waiting: Promise<unknown> | undefined;
   host.hosts.one.duringPoint = (point) => {
@@ -164,7 +173,7 @@ it('saves its conversions before containers can write, also after a full disk', 
   expect(saved).toEqual(converted);
 });
 
-it('fails if the host of a move is lost', async () => {
+furtherTest('fails if the host of a move is lost', async () => {
   const host = await startWithVolumes();
   const { deps } = host.projects;
   const begin = deps.operations.begin.bind(deps.operations);

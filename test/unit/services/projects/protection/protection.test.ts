@@ -18,6 +18,7 @@ import {
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
 import { stub } from '../../../../support/stub.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const DATA = `${DIRECTORY}/data`;
 const plain = {
@@ -67,7 +68,7 @@ it('converts a directory, a named and an anonymous volume, and then has nothing 
   await expectGaps(host);
 });
 
-it('creates only the containers with a local volume again, there and back', async () => {
+furtherTest('creates only the containers with a local volume again, there and back', async () => {
   const host = await startWiki();
   await addService(host, 'worker', [`${DATA}:/work`]);
   expect(await planOf(host)).toMatchObject({ stopped: ['app', 'worker'], recreated: ['app'] });
@@ -94,7 +95,7 @@ it('converts only the new service when it runs again', async () => {
   expect(host.engine.changes.filter((change) => change.endsWith(' app'))).toEqual([]);
 });
 
-it('has nothing to do for a new service with a directory that it has converted', async () => {
+furtherTest('has nothing to do for a new service with a directory that it has converted', async () => {
   const host = await startWiki();
   await protect(host);
   await addService(host, 'worker', [`${DATA}/jobs:/work`]);
@@ -125,7 +126,7 @@ it('backs up what only services without a container write', async () => {
   await expectGaps(host);
 });
 
-it('mounts a volume that was restored under the name at its path when it runs again', async () => {
+furtherTest('mounts a volume that was restored under the name at its path when it runs again', async () => {
   const host = await startWiki();
   await protect(host, { keep: ['cache', 'app:/index'] });
   await host.engine.stopContainer(ctx, 'app');
@@ -219,16 +220,18 @@ it('leaves a directory that another project uses, but only restarts a manager of
   );
 });
 
-it.each<[string, Record<string, string>, Record<string, string>]>([
-  ['has an override file', {}, { [`${DIRECTORY}/compose.override.yaml`]: 'services: {}' }],
-  [
-    'names its files',
-    { 'com.docker.compose.project.config_files': `${DIRECTORY}/prod.yaml` },
-    { [`${DIRECTORY}/prod.yaml`]: 'services: { app: {} }' },
-  ],
-  ['sets COMPOSE_FILE', {}, { [`${DIRECTORY}/.env`]: 'COMPOSE_FILE=compose.yaml' }],
-  ['Compose 1 has started', { 'com.docker.compose.version': '1.29.2' }, {}],
-])('converts the directories of a project that %s', async (_title, labels, files) => {
+it.each<[string, Record<string, string>, Record<string, string>]>(
+  sampleOf([
+    ['has an override file', {}, { [`${DIRECTORY}/compose.override.yaml`]: 'services: {}' }],
+    [
+      'names its files',
+      { 'com.docker.compose.project.config_files': `${DIRECTORY}/prod.yaml` },
+      { [`${DIRECTORY}/prod.yaml`]: 'services: { app: {} }' },
+    ],
+    ['sets COMPOSE_FILE', {}, { [`${DIRECTORY}/.env`]: 'COMPOSE_FILE=compose.yaml' }],
+    ['Compose 1 has started', { 'com.docker.compose.version': '1.29.2' }, {}],
+  ]),
+)('converts the directories of a project that %s', async (_title, labels, files) => {
   const host = await startWiki(labels);
   for (const [file, text] of Object.entries(files)) host.disk.files.set(file, text);
   await protect(host);
@@ -256,7 +259,7 @@ it('remembers what the user keeps and leaves out, and rejects bad input without 
   expect(await dataOf(host)).toEqual({ ...plain, '/index': converted['/index'] });
 });
 
-it.each([
+const WRONG_OPTIONS = [
   [{ backups: 'hourly:24' }, 'there is no option "backups"'],
   [{ update: '3' }, 'did you mean updates?'],
   [{ updates: '0' }, 'invalid option updates'],
@@ -264,11 +267,13 @@ it.each([
   [{ size: '1' }, 'did you mean 1G?'],
   [{ autogrow: '1e9' }, 'option autogrow'],
   [{ uid: '1' }, 'leave the option uid out'],
-])('rejects the options %j of a protected project before it scans that', async (options, text) => {
+] as const;
+
+it('rejects wrong options of a protected project before it scans that', async () => {
   const host = await startWiki();
   await protect(host);
   const inspect = vi.spyOn(host.tracking.tracker, 'inspect');
-  await expect(planOf(host, { options })).rejects.toThrow(text);
+  for (const [options, text] of WRONG_OPTIONS) await expect(planOf(host, { options })).rejects.toThrow(text);
   expect(inspect).not.toHaveBeenCalled();
 });
 
@@ -328,10 +333,12 @@ it('goes back to plain Docker with the present data', async () => {
   await expect(unprotect(host)).rejects.toThrow('project wiki is not protected');
 });
 
-it.each([
-  ['has reserved', false],
-  ['uploads, and no longer reserves', true],
-])('waits with the way back for an operation that %s a volume', async (_what, isReleased) => {
+it.each(
+  sampleOf([
+    ['has reserved', false],
+    ['uploads, and no longer reserves', true],
+  ]),
+)('waits with the way back for an operation that %s a volume', async (_what, isReleased) => {
   const host = await startWiki();
   await protect(host);
   host.allowRemovals();
@@ -435,7 +442,7 @@ it('chooses the schedule by the cost of a snapshot, and only once there is a vol
   expect(await scheduleFor(true, 1, ['data', 'cache', 'app:/index'])).toBeUndefined();
 });
 
-it('fails if a container does not come back from unprotect', async () => {
+furtherTest('fails if a container does not come back from unprotect', async () => {
   const host = await startWiki();
   await protect(host, { keep: ['cache', 'app:/index'] });
   host.engine.failing = 'start app';

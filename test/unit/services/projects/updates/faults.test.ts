@@ -13,6 +13,7 @@ import {
 } from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { untilTrue } from '../../../../support/eventually.js';
+import { furtherTest, isInSample, sampleOf } from '../../../../support/exhaustive.js';
 
 const problemsOf = async (shop: UpdatedShop) =>
   [
@@ -271,18 +272,20 @@ describe('an update without a snapshot of its data', () => {
     await untilTrue(() => shop.urgent.size === 0);
   });
 
-  it.for<[string, (shop: UpdatedShop) => unknown]>([
-    ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
-    ['a failover to another host', (shop) => shop.tracking.store.forget('shop')],
-    ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
-    ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name, true)],
-    [
-      'a day',
-      (shop) => {
-        shop.wait(25 * HOUR_MS);
-      },
-    ],
-  ])('is no problem after %s', async ([, end]) => {
+  it.for<[string, (shop: UpdatedShop) => unknown]>(
+    sampleOf([
+      ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
+      ['a failover to another host', (shop) => shop.tracking.store.forget('shop')],
+      ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
+      ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name, true)],
+      [
+        'a day',
+        (shop) => {
+          shop.wait(25 * HOUR_MS);
+        },
+      ],
+    ]),
+  )('is no problem after %s', async ([, end]) => {
     const shop = await failUpdate();
     await end(shop);
     expect(await problemsOf(shop)).toEqual([]);
@@ -357,7 +360,7 @@ it('reports that the snapshot of an update cannot be used, although a scheduled 
   expect(await problemsOf(shop)).toEqual([expect.stringContaining(`data@${name} was removed`)]);
 });
 
-it('gives each update its snapshot while that of an earlier one is still being saved', async () => {
+furtherTest('gives each update its snapshot while that of an earlier one is still being saved', async () => {
   const shop = await UpdatedShop.open();
   const gate = createGate();
   shop.beforeCommit = () => gate.pass();
@@ -403,6 +406,7 @@ it('completes the snapshot of an update after the engine has failed once', async
 
 it('a plugin that is killed in an update leaves a true snapshot or a problem, with the former images', async () => {
   for (let count = 1; ; count += 1) {
+    if (!isInSample(count)) continue;
     const shop = await UpdatedShop.open();
     const former = [db, web].map(({ image }) => ({ image: { id: shop.engine.tags.get(image) } }));
     const reached: FailPoint[] = [];

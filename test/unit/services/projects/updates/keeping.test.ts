@@ -5,6 +5,7 @@ import { UpdateImages } from '../../../../../src/services/projects/updates/image
 import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const listed = async (shop: UpdatedShop) => (await shop.service.list(ctx, 'shop'))!.snapshots;
 
@@ -176,14 +177,16 @@ describe('the former image', () => {
     expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
   });
 
-  it.for([
-    ['has no digest', () => ({})],
-    ['was loaded into the containerd store', (id: string) => ({ RepoDigests: [`web@${id}`] })],
-    [
-      'was built there',
-      (id: string) => ({ RepoDigests: [`web@${id}`], Identity: { Build: [{ Ref: 'a' }] } }),
-    ],
-  ] as const)('has a pin while it runs if it is one that %s', async ([, factsOf]) => {
+  it.for(
+    sampleOf([
+      ['has no digest', () => ({})],
+      ['was loaded into the containerd store', (id: string) => ({ RepoDigests: [`web@${id}`] })],
+      [
+        'was built there',
+        (id: string) => ({ RepoDigests: [`web@${id}`], Identity: { Build: [{ Ref: 'a' }] } }),
+      ],
+    ] as const),
+  )('has a pin while it runs if it is one that %s', async ([, factsOf]) => {
     const { first, ofDb, shop } = await open();
     const built = shop.pull(web.image, 'built');
     shop.engine.imageFacts.set(built, factsOf(built));
@@ -204,7 +207,7 @@ describe('the former image', () => {
     await expectKept(shop, [], [ofDb, pulled]);
   });
 
-  it('gets its pin back after a user has stopped that', async () => {
+  furtherTest('gets its pin back after a user has stopped that', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
     await shop.composeUp();
@@ -218,16 +221,19 @@ describe('the former image', () => {
     await expectKept(shop, [first], [ofDb, first, second]);
   });
 
-  it('loses its pin with the next update, also if the pin of another image cannot start', async () => {
-    const { first, ofDb, shop } = await open();
-    const second = shop.pull(web.image, 'second');
-    await shop.composeUp();
-    await expectKept(shop, [first], [ofDb, first, second]);
-    vi.spyOn(shop.engine, 'startPin').mockRejectedValue(new AppError('internal', 'duplicate mount point'));
-    const third = shop.pull(web.image, 'third');
-    await shop.composeUp();
-    await expectKept(shop, [], [ofDb, first, second, third]);
-  });
+  furtherTest(
+    'loses its pin with the next update, also if the pin of another image cannot start',
+    async () => {
+      const { first, ofDb, shop } = await open();
+      const second = shop.pull(web.image, 'second');
+      await shop.composeUp();
+      await expectKept(shop, [first], [ofDb, first, second]);
+      vi.spyOn(shop.engine, 'startPin').mockRejectedValue(new AppError('internal', 'duplicate mount point'));
+      const third = shop.pull(web.image, 'third');
+      await shop.composeUp();
+      await expectKept(shop, [], [ofDb, first, second, third]);
+    },
+  );
 
   it('loses its pin with the next update, and its tag with its snapshot', async () => {
     const { first, ofDb, shop } = await open();
@@ -243,7 +249,7 @@ describe('the former image', () => {
     await expectKept(shop, [], [ofDb, third]);
   });
 
-  it('gives its pin to the newer one after a rollback', async () => {
+  furtherTest('gives its pin to the newer one after a rollback', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
     await shop.composeUp();
@@ -251,7 +257,7 @@ describe('the former image', () => {
     await expectKept(shop, [second], [ofDb, first, second]);
   });
 
-  it.for(['runs', 'does not run'])(
+  it.for(sampleOf(['runs', 'does not run']))(
     'loses its pin if the protection ends while the plugin %s',
     async (state) => {
       const { first, ofDb, shop } = await open();

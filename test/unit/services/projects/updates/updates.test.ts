@@ -13,6 +13,7 @@ import {
 } from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { untilTrue } from '../../../../support/eventually.js';
+import { furtherTest, sampleOf } from '../../../../support/exhaustive.js';
 
 const edited = (value: string) => ({ environment: [`VALUE=${value}`] });
 const servicesOf = async (shop: UpdatedShop) => (await shop.updates()).map(({ update }) => update?.services);
@@ -161,7 +162,7 @@ describe('an update', () => {
     expect(await servicesOf(shop)).toEqual([['worker']]);
   });
 
-  it('keeps a job and a service that the user has stopped as stopped', async () => {
+  furtherTest('keeps a job and a service that the user has stopped as stopped', async () => {
     const waiting = { ...web, dependsOn: 'job:service_completed_successfully:false' };
     const shop = await UpdatedShop.open({
       db,
@@ -201,7 +202,7 @@ describe('an update', () => {
     expect(await servicesOf(shop)).toEqual([['web'], ['web']]);
   });
 
-  it('after "down -v" is undone with the volume from the trash', async () => {
+  furtherTest('after "down -v" is undone with the volume from the trash', async () => {
     const shop = await UpdatedShop.open();
     await shop.takeSnapshot('protected');
     shop.contents.set('files', 'last');
@@ -215,7 +216,7 @@ describe('an update', () => {
     expect([shop.contents.get('data'), shop.contents.get('files')]).toEqual(['first', 'last']);
   });
 
-  it('does not follow from the containers of a rollback that has failed', async () => {
+  furtherTest('does not follow from the containers of a rollback that has failed', async () => {
     const shop = await UpdatedShop.open();
     for (const { image } of [db, web]) shop.pull(image, 'new');
     await shop.composeUp();
@@ -249,7 +250,7 @@ describe('replicas that are removed one by one', () => {
 
   const all = ['shop-web-1', 'shop-web-2', 'shop-web-3'];
 
-  it.for([1, 3])('are all in the snapshot of an update to %i of them', async (scale) => {
+  it.for(sampleOf([1, 3]))('are all in the snapshot of an update to %i of them', async (scale) => {
     const shop = await removeInTurn(2, 1, 3);
     shop.wait(HOUR_MS);
     expect(await update(shop, scale)).toEqual(all);
@@ -296,7 +297,7 @@ describe('no writer is held', () => {
     expect([shop.urgentCount, await shop.updates()]).toEqual([0, []]);
   });
 
-  it('for a run of the present image that has come before', async () => {
+  furtherTest('for a run of the present image that has come before', async () => {
     const shop = await UpdatedShop.open();
     for (let night = 1; night <= 3; night += 1) await shop.composeRun('web');
     expect([shop.urgentCount, await shop.updates()]).toEqual([1, []]);
@@ -316,7 +317,7 @@ describe('"compose run"', () => {
     await untilTrue(() => shop.urgent.size === 0);
   });
 
-  it('of a service without a container is an update once for each image', async () => {
+  furtherTest('of a service without a container is an update once for each image', async () => {
     const shop = await UpdatedShop.open({ db, web, job: { image: 'job', profiles: ['jobs'] } }, {}, ['job']);
     const counts: number[] = [];
     for (const version of ['first', 'first', 'first', 'second', 'second']) {
@@ -340,7 +341,7 @@ describe('"compose run"', () => {
     expect(counts).toEqual([0, 0, 1, 1]);
   });
 
-  it('of a job is no second update in the night after that of its image', async () => {
+  furtherTest('of a job is no second update in the night after that of its image', async () => {
     const shop = await UpdatedShop.open({ db, web, job: { ...web, profiles: ['jobs'] } }, {}, ['job']);
     shop.pull(web.image, 'new');
     await shop.composeUp();
@@ -358,7 +359,7 @@ describe('"compose run"', () => {
     expect((await shop.updates()).map(({ update }) => update?.isLate)).toEqual([false, true]);
   });
 
-  it('is an update again after a rollback', async () => {
+  furtherTest('is an update again after a rollback', async () => {
     const shop = await UpdatedShop.open();
     shop.pull(web.image, 'new');
     for (let count = 1; count <= 2; count += 1) await shop.composeRun('web');
