@@ -4,7 +4,6 @@
  * write until the code asks shared state.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { createPools } from '../../src/dataplane/pools/pools.js';
@@ -32,6 +31,7 @@ import { asSharedPool } from './pool.js';
 import { volumeDeps } from './volume-deps.js';
 import { ctx } from './volume-host.js';
 import { readyVolumeWith } from './volume.js';
+import { MEMORY_DIRECTORY } from '../support/memory-directory.js';
 
 export const ID = 'v111111111';
 /** The volume `db` on this host. */
@@ -140,7 +140,7 @@ export class BareHost {
 
   async #open(settings: Partial<VolumeDeps>): Promise<void> {
     const { state } = this;
-    const directory = mkdtempSync(join(tmpdir(), 'host-'));
+    const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'host-'));
     const file = join(directory, 'records.json');
     this.cache = await openRecordCache({ state, prefixes: [keys.root], file, log: ctx.log });
     onTestFinished(async () => {

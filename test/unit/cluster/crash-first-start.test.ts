@@ -12,6 +12,7 @@ import { hookFailPoints } from '../../../src/lib/fail-points.js';
 import { createLog } from '../../../src/log.js';
 import { stub } from '../../support/stub.js';
 import { MEMORY_DIRECTORY } from '../../support/memory-directory.js';
+import { isInSample } from '../../support/exhaustive.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -70,6 +71,7 @@ describe('a first start that dies at any fail point', () => {
   it('leaves valid certificates and a single etcd identity for the next start', async () => {
     let points = 0;
     for (let reached = true; reached; points += 1) {
+      if (!isInSample(points)) continue;
       const root = mkdtempSync(join(MEMORY_DIRECTORY, 'start-'));
       try {
         mkdirSync(join(root, 'var/lib/openebs'), { recursive: true });

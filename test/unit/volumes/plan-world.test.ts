@@ -8,7 +8,6 @@ import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../../src/
 import { readyVolume } from '../../fakes/volume.js';
 import { type ConvergeStep, planSteps, type ObservedVolume } from '../../../src/volumes/converge/plan.js';
 import type { WantedVolume } from '../../../src/volumes/converge/wanted.js';
-import { runsOf } from '../../support/exhaustive.js';
 
 const nodes = ['host', 'other'] as const;
 type Node = (typeof nodes)[number];
@@ -386,9 +385,9 @@ describe('plans', () => {
         const mounted = nodes.some((node) => world.at[node].mounted);
         reached[world.volume === null ? 'removed' : mounted ? 'mounted' : 'idle'] += 1;
       }),
-      { numRuns: runsOf(3000) },
+      { numRuns: 3000 },
     );
     // Otherwise the histories would prove little.
-    expect(Math.min(...Object.values(reached))).toBeGreaterThan(runsOf(100));
+    expect(Math.min(...Object.values(reached))).toBeGreaterThan(100);
   });
 });

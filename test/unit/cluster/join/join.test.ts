@@ -22,6 +22,7 @@ import { waitFor } from '../../../support/exec.js';
 import { freePort } from '../../../support/free-ports.js';
 import { startAuthorityLink } from '../../../support/link.js';
 import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
+import { furtherTest } from '../../../support/exhaustive.js';
 
 const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'join-'));
 let stopping: AbortController;
@@ -157,7 +158,7 @@ describe('a host that asks to join', () => {
     );
   });
 
-  it('waits as long as a full backlog of the other host takes', async () => {
+  furtherTest('waits as long as a full backlog of the other host takes', async () => {
     const delaysMs = [4500];
     const busy = { host: '127.0.0.1', port: await freePort() };
     const backlog = createServer({ pauseOnConnect: true }, (socket) => {

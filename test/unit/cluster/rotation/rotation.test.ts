@@ -330,7 +330,7 @@ describe('the rotation of the authority', () => {
 describe('a host that joins during a rotation', () => {
   const beginJoin = (node = 'd') => recordPendingJoin(ctx, state, { node, hostname: `host-${node}` });
 
-  it.each(['before the rotation', 'during its first step'])(
+  it.each(sampleOf(['before the rotation', 'during its first step']))(
     'takes part if it has received the authority %s',
     async (when) => {
       if (when === 'before the rotation') await beginJoin();

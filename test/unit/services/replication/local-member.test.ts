@@ -9,6 +9,7 @@ import {
   renameSync,
   rmSync,
   statSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
@@ -42,6 +43,7 @@ import { MEMORY_DIRECTORY } from '../../../support/memory-directory.js';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 2 * MIB;
+const BLANK_BLOCK = Buffer.alloc(4096);
 const LABEL = 'bluestore block device\n';
 const fsid = '11111111-1111-4111-8111-111111111111';
 const OTHER_FSID = '22222222-2222-4222-8222-222222222222';
@@ -79,7 +81,10 @@ class Host {
 
   constructor() {
     mkdirSync(this.paths.view(this.paths.state), { recursive: true });
-    for (const disk of [this.first, this.second]) writeFileSync(disk, Buffer.alloc(DISK_BYTES));
+    for (const disk of [this.first, this.second]) {
+      writeFileSync(disk, '');
+      truncateSync(disk, DISK_BYTES);
+    }
   }
 
   file(name = ''): string {
@@ -165,7 +170,13 @@ afterEach(() => {
 
 /** Returns the bytes of a disk that are not zero. */
 function contentOf(disk: string): string {
-  return readFileSync(disk, 'latin1').replaceAll(/\0+/g, '');
+  const bytes = readFileSync(disk);
+  let text = '';
+  for (let at = 0; at < bytes.length; at += BLANK_BLOCK.length) {
+    const block = bytes.subarray(at, at + BLANK_BLOCK.length);
+    if (!block.equals(BLANK_BLOCK)) text += block.toString('latin1').replaceAll('\0', '');
+  }
+  return text;
 }
 
 function writeTo(disk: string, text: string, offset = 0): number {

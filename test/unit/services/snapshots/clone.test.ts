@@ -7,6 +7,7 @@ import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 
 const GIB = 2 ** 30;
 const POLLING = { timeout: 20_000, interval: 5 };
@@ -219,14 +220,16 @@ it.each([false, true])(
   },
 );
 
-it.each<FailPoint>([
-  'after clone: taking a snapshot',
-  'after clone: copying the data',
-  'after clone: finishing',
-  'before snapshot commit',
-  'after snapshot commit',
-  'before markReady',
-])('gets its data after the plugin was killed %s', async (point) => {
+it.each<FailPoint>(
+  sampleOf([
+    'after clone: taking a snapshot',
+    'after clone: copying the data',
+    'after clone: finishing',
+    'before snapshot commit',
+    'after snapshot commit',
+    'before markReady',
+  ]),
+)('gets its data after the plugin was killed %s', async (point) => {
   const cluster = await start();
   cluster.hosts.one.atPoint = (reached) => reached === point;
   const creating = create(cluster, { from: 'db' });

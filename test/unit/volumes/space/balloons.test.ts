@@ -13,6 +13,7 @@ import type { TargetRecord, VolumeRecord } from '../../../../src/cluster/state/r
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
+import { sampleOf } from '../../../support/exhaustive.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -476,7 +477,7 @@ describe('a disk with a trash', () => {
     },
   );
 
-  it.each(['host', 'other'])(
+  it.each(sampleOf(['host', 'other']))(
     'purges when a rare writer on %s takes borrowed space, not before',
     async (node) => {
       trash = [GIB, GIB];

@@ -22,10 +22,12 @@ const fileOf = ({ deployment }: Manifest) =>
 const runningIn = ({ containers }: Manifest) =>
   containers.flatMap(({ service, wasRunning }) => (wasRunning ? service : [])).toSorted();
 
-describe.for([
-  ['at once', false],
-  ['step by step', true],
-] as const)('if the plugin sees the new containers %s', ([, isSlow]) => {
+describe.for(
+  sampleOf([
+    ['at once', false],
+    ['step by step', true],
+  ] as const),
+)('if the plugin sees the new containers %s', ([, isSlow]) => {
   async function open(services?: Services): Promise<UpdatedShop> {
     return Object.assign(await UpdatedShop.open(services), { isSlow });
   }
