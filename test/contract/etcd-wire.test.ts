@@ -7,6 +7,30 @@ import { EtcdError, findEtcdError } from '../../src/cluster/state/etcd-error.js'
 
 const wire = createFaultyConnection();
 
+describe('keys that are read at once', () => {
+  const read = (key: string, caller = ctx) =>
+    wire.direct.readAll!(caller, [{ key }, { key: 'common' }]).then(([found]) => found?.entries[0]?.value);
+
+  it('get their own values, also if they need several requests', async () => {
+    const prefix = freshPrefix();
+    const keys = Array.from({ length: 300 }, (_, index) => prefix + String(index));
+    const written = keys.filter((_, index) => index % 3 === 0);
+    await wire.direct.transact(ctx, { if: [], then: written.map((key) => ({ put: key, value: key })) });
+    const values = await Promise.all([...keys, ...keys].map((key) => read(key)));
+    expect(values).toEqual([...keys, ...keys].map((key) => (written.includes(key) ? key : undefined)));
+  });
+
+  it('do not fail with a caller that gives up', async () => {
+    const key = `${freshPrefix()}a`;
+    await wire.direct.transact(ctx, { if: [], then: [{ put: key, value: 'kept' }] });
+    const leaving = new AbortController();
+    const [first, second] = [read(key, { ...ctx, signal: leaving.signal }), read(key)];
+    leaving.abort();
+    await expect(first).rejects.toMatchObject({ code: 'canceled' });
+    expect(await second).toBe('kept');
+  });
+});
+
 describe('state in etcd over a failing connection', () => {
   it('detects a completed write whose answer was lost', async () => {
     const key = `${freshPrefix()}a`;

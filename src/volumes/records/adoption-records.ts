@@ -14,6 +14,7 @@ import type { Origin } from '../adoption/description.js';
 import type { AdoptionFacts } from '../adoption/verdict.js';
 import { putAttachment } from './attachment-changes.js';
 import { putIdKey } from './id-keys.js';
+import { decodeCached } from './known-volumes.js';
 import type { Decision } from './trash-records.js';
 import { storingNode } from './volume.js';
 
@@ -107,8 +108,9 @@ export class AdoptionRecords {
 }
 
 function originOf(entry: Entry | null): Origin | null {
-  if (entry === null) return null;
-  const { id, createdAt, incarnation = 0 } = records.cluster.decode(entry.key, entry.value);
+  const cluster = decodeCached(records.cluster, entry);
+  if (cluster === null) return null;
+  const { id, createdAt, incarnation = 0 } = cluster;
   return { id, createdAt, incarnation };
 }
 

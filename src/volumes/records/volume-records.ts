@@ -72,16 +72,14 @@ export class VolumeRecords extends KnownVolumes {
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
   async fetch(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
-    const volume = decodeCached(records.volume, await this.cache.refresh(ctx, keys.volume(name)));
-    if (volume) {
-      await this.cache.refresh(ctx, keys.target(volume.id));
-      await this.cache.refresh(ctx, keys.attachment(volume.id));
-    }
+    const volume = await this.fetchRecord(ctx, name);
+    const related = volume ? [keys.target(volume.id), keys.attachment(volume.id)] : [];
+    await Promise.all(related.map((key) => this.cache.refresh(ctx, key)));
     // Reads the volume again: it may have changed since, and transactions compare the newest revision.
     return volume && this.volume(name);
   }
 
-  /** Like `fetch`, but reads only the record of the volume itself: one request instead of three. */
+  /** Like `fetch`, but reads only the record of the volume itself: one request instead of two. */
   async fetchRecord(ctx: Ctx, name: string): Promise<VolumeRecord | null> {
     return (await this.cache.refresh(ctx, keys.volume(name))) && this.volume(name);
   }

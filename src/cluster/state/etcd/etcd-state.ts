@@ -3,6 +3,7 @@ import { AppError } from '../../../errors.js';
 import type { Log } from '../../../log.js';
 import { EtcdClient, type EtcdOptions, mostInformative } from './client.js';
 import { endOf, toEntry, toCompare, toRequest } from './codec.js';
+import { JointReads } from './joint-reads.js';
 import { grantLease } from './lease.js';
 import { EtcdWatches } from './watch.js';
 import { EtcdMembers } from '../members.js';
@@ -43,6 +44,7 @@ export function createEtcdState(options: EtcdStateOptions): EtcdState {
   const { log, callTimeoutMs = CALL_TIMEOUT_MS } = options;
   const client = new EtcdClient(options, callTimeoutMs);
   const members = new EtcdMembers(client, options);
+  const joint = new JointReads();
   const closing = new AbortController();
   const closed = closing.signal;
   const watches = new EtcdWatches({
@@ -55,7 +57,7 @@ export function createEtcdState(options: EtcdStateOptions): EtcdState {
   return {
     get: async (ctx, key) => (await readKey(client, client.budget(ctx), key)) ?? null,
     range: (ctx, prefix) => range(client, ctx, prefix),
-    readAll: (ctx, selections) => readAll(client, ctx, selections),
+    readAll: (ctx, selections) => readAll(client, joint, ctx, selections),
     rangeInPages: (ctx, prefix, except) => rangeInPages(client, ctx, prefix, except),
     async transact(ctx, transaction) {
       checkTransaction(transaction);
@@ -91,17 +93,22 @@ async function range(client: EtcdClient, ctx: Ctx, prefix: string): Promise<Stat
 /** A transaction without writes is as cheap as a read: it does not go through etcd's log. */
 async function readAll(
   client: EtcdClient,
+  joint: JointReads,
   ctx: Ctx,
   selections: readonly KeySelection[],
 ): Promise<StateSnapshot[]> {
+  const [first = { key: 'nothing' }] = selections;
+  const doing = 'key' in first ? `reading ${first.key}` : `listing ${first.prefix}`;
+  const keys = selections.flatMap((one) => ('key' in one ? one.key : []));
+  // A listing can be long, and must not delay the reads of others.
+  if (keys.length === selections.length)
+    return client.query(ctx, doing, (etcd, options) => joint.read(etcd, options, keys));
   const success = selections.map((one) => ({
     request_range:
       'key' in one
         ? { key: Buffer.from(one.key) }
         : { key: Buffer.from(one.prefix), range_end: endOf(one.prefix) },
   }));
-  const [first = { key: 'nothing' }] = selections;
-  const doing = 'key' in first ? `reading ${first.key}` : `listing ${first.prefix}`;
   const { header, responses } = await client.query(ctx, doing, (etcd, options) =>
     etcd.kv.txn({ success }, options),
   );
