@@ -143,9 +143,11 @@ export class SnapshotSpace {
     const pool = this.#deps.pools.of(replica.pool);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     // Recounts only if space is short, because counting takes time and the last counts can only be too high.
-    if (missingOn(await pool.disk()) > 0) await pool.recountClaims();
-    const disk = await pool.disk();
-    if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
+    if (missingOn(await pool.disk()) > 0) {
+      await pool.recountClaims();
+      const missingBytes = missingOn(await pool.disk());
+      if (missingBytes > 0) throw await this.#refusal(need, bytes, missingBytes);
+    }
     await pool.makeRoom(ctx, newBytes);
     return pool.claims.add(replica, bytes);
   }

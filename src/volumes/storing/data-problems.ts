@@ -80,8 +80,9 @@ async function findOpenFile(
 ): Promise<string | undefined> {
   if (!hasTarget(volume)) return undefined;
   const { file } = await access.observe(ctx, volume.id);
+  if (file !== undefined) return file;
   const { status } = await targets.observe(ctx, replicaOf(volume));
-  return file ?? (typeof status?.admitted === 'string' && status.file === '' ? '' : undefined);
+  return typeof status?.admitted === 'string' && status.file === '' ? '' : undefined;
 }
 
 /**

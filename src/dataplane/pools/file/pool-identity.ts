@@ -46,13 +46,16 @@ export async function requireData(paths: PoolPaths, pool: string): Promise<void>
   await adopt(paths, pool, facts);
 }
 
-/** Checks that a pool has its disk (`Pool.requireDisk`). */
-export async function requireDisk(paths: PoolPaths, pool: string): Promise<void> {
-  await rejectOtherDisk(paths, pool, await inspect(paths, pool));
-}
-
 /** By the directory of a pool. The volumes of a snapshot or of a boot all ask at once. */
+const diskChecks = new SharedCalls<void>();
 const markings = new SharedCalls<void>();
+
+/** Checks that a pool has its disk (`Pool.requireDisk`). */
+export function requireDisk(paths: PoolPaths, pool: string): Promise<void> {
+  return diskChecks.run(paths.view(paths.pool(pool)), async () => {
+    await rejectOtherDisk(paths, pool, await inspect(paths, pool));
+  });
+}
 
 /** Like `requireDisk`, for a pool that has data or is about to get some: also gives it a marker. */
 export function markPool(paths: PoolPaths, pool: string): Promise<void> {

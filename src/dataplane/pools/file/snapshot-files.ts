@@ -71,8 +71,9 @@ export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promis
     .map(({ name }) => name);
   forgetDescriptions(directory, new Set(names));
   const entries: SnapshotEntry[] = [];
+  const live = paths.view(backingFile(paths, replica));
   await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
-    const entry = await readEntry(paths, replica, name);
+    const entry = await readFromPool(replica.pool, () => readEntryIn(path.join(directory, name), live));
     if (entry !== null) entries.push(entry);
   });
   return entries.sort(byAge);
@@ -90,11 +91,15 @@ export async function readSnapshots(paths: HostPaths, replica: ReplicaKey): Prom
 }
 
 async function readEntry(paths: HostPaths, replica: ReplicaKey, name: string): Promise<SnapshotEntry | null> {
-  const directory = directoryOf(paths, replica, name);
-  const entry = await readEntryIn(replica.pool, directory);
-  const live = paths.view(backingFile(paths, replica));
-  const isLive = () => isSameFile(path.join(directory, BACKING_FILE), live);
-  return entry && { ...entry, isPending: entry.isPending || (await readFromPool(replica.pool, isLive)) };
+  const [directory, live] = [directoryOf(paths, replica, name), paths.view(backingFile(paths, replica))];
+  return readFromPool(replica.pool, () => readEntryIn(directory, live));
+}
+
+/** @param live the backing file of the volume */
+async function readEntryIn(directory: string, live: string): Promise<SnapshotEntry | null> {
+  const entry = await describeEntry(directory);
+  if (entry === null || entry.isPending) return entry;
+  return { ...entry, isPending: await isSameFile(path.join(directory, BACKING_FILE), live) };
 }
 
 async function isSameFile(file: string, other: string): Promise<boolean> {
@@ -104,17 +109,16 @@ async function isSameFile(file: string, other: string): Promise<boolean> {
   return identity !== null && identity === (await identify(other));
 }
 
-function readEntryIn(pool: string, directory: string): Promise<SnapshotEntry | null> {
+async function describeEntry(directory: string): Promise<SnapshotEntry | null> {
   const name = path.basename(directory);
-  return readFromPool(pool, async () => {
-    const found = await readSnapshotDescription(directory);
-    if (found === undefined) return describeByData(directory, name);
-    const { replacedGeneration, name: givenName = name, ...described } = found;
-    const next = path.join(directory, NEXT_FILE);
-    const isPending = replacedGeneration !== undefined && (await unlessMissing(lstat(next))) !== null;
-    const snapshot = { name, ...described };
-    return { snapshot: givenName === name ? snapshot : asManual(snapshot), isPending, replacedGeneration };
-  });
+  const found = await readSnapshotDescription(directory);
+  if (found === undefined) return describeByData(directory, name);
+  const { replacedGeneration, name: givenName = name, ...described } = found;
+  const isPending =
+    replacedGeneration !== undefined &&
+    (await unlessMissing(lstat(path.join(directory, NEXT_FILE)))) !== null;
+  const snapshot = { name, ...described };
+  return { snapshot: givenName === name ? snapshot : asManual(snapshot), isPending, replacedGeneration };
 }
 
 /**
