@@ -246,15 +246,17 @@ export class BackupService {
     const { records, repositories } = this.#deps;
     const [first] = this.severalRepositoriesFor(request);
     if (first !== undefined) return (await repositories.get(ctx, first)).name;
-    const names = new Set<string>();
+    const wanted = new Set<string | undefined>();
     for (const name of volumes) {
       const { repository } = volumePlanOf(records, await requireVolume(ctx, this.#deps, { name }));
-      names.add((await repositories.get(ctx, request.repository ?? repository)).name);
+      wanted.add(request.repository ?? repository);
     }
     const project = this.#deps.projects.owners().find(({ name }) => name === request.name);
     const planned =
       (project && projectPlanOf(records, project).repository) ?? knownDefault(records)?.backupRepository;
-    if (names.size === 0) names.add((await repositories.get(ctx, request.repository ?? planned)).name);
+    if (wanted.size === 0) wanted.add(request.repository ?? planned);
+    const names = new Set<string>();
+    for (const one of wanted) names.add((await repositories.get(ctx, one)).name);
     const [only = '', ...more] = names;
     if (more.length === 0) return only;
     const text = `the volumes of project ${request.name} have different repositories (${few([...names])}): choose one with --repo`;
