@@ -7,6 +7,7 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { isPlaceholder } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
+import type { ContainerSummary } from '../../../docker/shapes.js';
 import { isPlainLocal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import type { Manifest } from '../model/manifest.js';
@@ -29,8 +30,8 @@ export async function checkRollback(
 ): Promise<SavedVolume[]> {
   const volumes = target.volumes.filter(({ id }) => id !== null);
   const removed: SavedVolume[] = [];
-  for (const volume of volumes) {
-    if (await findSavedVolume(ctx, deps, volume)) continue;
+  const found = await Promise.all(volumes.map((volume) => findSavedVolume(ctx, deps, volume)));
+  for (const volume of volumes.filter((_, index) => !found[index])) {
     await deps.records.trash.fetch(ctx, volume.id ?? '');
     if (findDeletedVolume(deps, volume)) removed.push(volume);
   }
@@ -38,12 +39,12 @@ export async function checkRollback(
   await checkContainerNames(ctx, deps, target, now);
   const problems = await findHostProblems(ctx, deps, target, now);
   if (problems.length > 0) throw refusal(target, problems.join('; '));
+  const checked = { target, now, outsiders: await findOutsiders(ctx, deps, now) };
   for (const volume of volumes)
-    if (removed.includes(volume) || knownVolume(deps, volume))
-      await checkVolume(ctx, deps, { target, now }, volume);
+    if (removed.includes(volume) || knownVolume(deps, volume)) await checkVolume(ctx, deps, checked, volume);
   for (const { name } of await findReturningLocals(ctx, deps, target)) {
     const record = deps.records.volume(name);
-    if (record !== null) await rejectOtherUsers(ctx, deps, { target, now }, { record, isRenamed: true });
+    if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed: true });
   }
   return removed;
 }
@@ -119,6 +120,7 @@ async function checkContainerNames(
   now: Present,
 ): Promise<void> {
   for (const { name } of target.containers) {
+    if (now.containers.some((one) => one.name === name)) continue;
     const holder = await engine.inspect(ctx, 'containers', name);
     if (holder !== null && isPlaceholder(holder.Config))
       throw refusal(target, 'the project has not run since its restore: first run "docker compose up -d"');
@@ -130,6 +132,17 @@ async function checkContainerNames(
 interface Checked {
   readonly target: Manifest;
   readonly now: Present;
+  readonly outsiders: readonly Outsider[];
+}
+
+/** A container of this host that is not part of the project, with the result of `volumesOf`. */
+type Outsider = ContainerSummary & { readonly volumes: readonly string[] };
+
+async function findOutsiders(ctx: Ctx, { engine }: ProjectDeps, now: Present): Promise<Outsider[]> {
+  const all = await engine.list(ctx, 'containers');
+  return all
+    .filter(({ Id }) => !now.containers.some(({ id }) => id === Id))
+    .map((one) => ({ ...one, volumes: engine.volumesOf(one) }));
 }
 
 /** Checks the volume of the snapshot, and the one that has its name now. */
@@ -141,8 +154,9 @@ async function checkVolume(
 ): Promise<void> {
   const { name } = volume;
   const [own, holder] = [knownVolume(deps, volume), deps.records.volume(name)];
-  const inspected = await deps.engine.inspect(ctx, 'volumes', name);
-  if (inspected !== null && isPlainLocal(inspected)) await rejectUsersOfLocal(ctx, deps, checked, name);
+  const isObserved = checked.now.volumes.some((one) => one.name === name && one.id === holder?.id);
+  const inspected = isObserved ? null : await deps.engine.inspect(ctx, 'volumes', name);
+  if (inspected !== null && isPlainLocal(inspected)) rejectUsersOfLocal(checked, name);
   else if (inspected !== null && (holder === null || inspected.Status.id !== holder.id))
     throw refusal(
       checked.target,
@@ -154,15 +168,8 @@ async function checkVolume(
     if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed });
 }
 
-async function rejectUsersOfLocal(
-  ctx: Ctx,
-  { engine }: ProjectDeps,
-  { target, now }: Checked,
-  name: string,
-): Promise<void> {
-  const others = (await engine.list(ctx, 'containers'))
-    .filter(({ Mounts }) => Mounts.some(({ Name }) => Name === name))
-    .filter(({ Id }) => !now.containers.some(({ id }) => id === Id));
+function rejectUsersOfLocal({ outsiders, target }: Checked, name: string): void {
+  const others = outsiders.filter(({ Mounts }) => Mounts.some(({ Name }) => Name === name));
   if (others.length > 0) throw refusal(target, describeRenaming(name, few(others.map(nameOf))));
 }
 
@@ -174,7 +181,7 @@ function describeRenaming(volume: string, outsiders: string): string {
 async function rejectOtherUsers(
   ctx: Ctx,
   { engine, liveness, node, records }: ProjectDeps,
-  { target, now }: Checked,
+  { now, outsiders, target }: Checked,
   { record, isRenamed }: { readonly record: VolumeRecord; readonly isRenamed: boolean },
 ): Promise<void> {
   const { name } = record;
@@ -184,6 +191,7 @@ async function rejectOtherUsers(
       target,
       `host ${records.nodeName(user)} uses volume ${name}: stop the containers there first`,
     );
+  if (!outsiders.some(({ volumes }) => volumes.includes(name))) return;
   const users = await engine.volumeUsers(ctx, name, isRenamed ? 'all' : 'running');
   const others = few(
     [...new Set(users)].filter((one) => !now.containers.some((member) => member.name === one)),

@@ -24,7 +24,7 @@ import { findNeighbours } from './neighbours.js';
 import { outdatedNetworks } from './replacement.js';
 
 /** What the project has before the rollback. */
-export type Present = Pick<ProjectObjects, 'containers' | 'networks'>;
+export type Present = Pick<ProjectObjects, 'containers' | 'networks' | 'volumes'>;
 
 /** Returns one sentence for each blocker. */
 export async function findHostProblems(

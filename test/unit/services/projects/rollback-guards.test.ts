@@ -26,7 +26,7 @@ beforeEach(async () => {
 describe.each(['db', 'mail'])('the check before it, for volume %s,', (volume) => {
   async function outcome(): Promise<string> {
     const now = await observeContainers(ctx, shop.deps.engine, 'shop');
-    return prepareRollback(ctx, shop.deps, shop.manifests[0]!, { ...now, networks: [] }).then(
+    return prepareRollback(ctx, shop.deps, shop.manifests[0]!, { ...now, networks: [], volumes: [] }).then(
       () => 'passed',
       (reason: unknown) => AppError.from(reason).code,
     );
