@@ -1,6 +1,6 @@
 /** Finds and removes the containers and networks of a Compose project in any engine. */
 import type { Ctx } from '../context.js';
-import type { DockerClient } from './client.js';
+import { type DockerClient, projectFilter } from './client.js';
 import { type ComposeSource, composeSourceOf, HOME_LABEL } from './compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { isTransient, serviceOf } from './container-spec.js';
@@ -10,16 +10,20 @@ import {
   type SavedContainer,
   type SavedNetwork,
 } from './saved-container.js';
-import type { Container, TextMap } from './shapes.js';
+import type { Container, ContainerSummary, TextMap } from './shapes.js';
 
-/** The containers of a project as they are now. */
-export interface ObservedContainers {
-  /** Each comes after those that it depends on. */
-  readonly containers: SavedContainer[];
+/** Where the containers of a project come from. */
+interface Origin {
   /** The paths with which Compose has created the newest container. */
   readonly source: ComposeSource;
   /** The node that has these paths, if that is known. */
   readonly home: string | undefined;
+}
+
+/** The containers of a project as they are now. */
+export interface ObservedContainers extends Origin {
+  /** Each comes after those that it depends on. */
+  readonly containers: SavedContainer[];
 }
 
 /** Observes the containers of a project. Those of `compose run` and of hooks are not part of it. */
@@ -29,21 +33,62 @@ export async function observeContainers(
   project: string,
 ): Promise<ObservedContainers> {
   const members = await inspectMembers(ctx, engine, project);
+  const containers = inDependencyOrder(members.map(saveContainer));
+  return { containers, ...(await originOf(ctx, engine, members)) };
+}
+
+/**
+ * Like `observeContainers`, without the containers, so it inspects only the newest ones. Null if there is
+ * none.
+ */
+export async function observeOrigin(ctx: Ctx, engine: DockerClient, project: string): Promise<Origin | null> {
+  const listed = await listMembers(ctx, engine, project);
+  const ofServices = listed.filter((one) => serviceOf(one) !== '');
+  // A list has the time of creation only in whole seconds.
+  const newest = Math.max(...ofServices.map(({ Created }) => Created));
+  const candidates = ofServices.filter(({ Created }) => Created === newest);
+  const members = await inspectListed(ctx, engine, candidates);
+  if (members.length > 0) return originOf(ctx, engine, members);
+  const all = await inspectListed(ctx, engine, listed);
+  return all.length > 0 ? originOf(ctx, engine, all) : null;
+}
+
+/** @param members the oldest first */
+async function originOf(ctx: Ctx, engine: DockerClient, members: readonly Container[]): Promise<Origin> {
   // Nextcloud AIO creates containers with only the label of its project. They name no files.
   const newest = members.findLast(({ Config }) => serviceOf(Config) !== '') ?? members.at(-1);
   const labels = await ownLabelsOf(newest, (id) => engine.inspect(ctx, 'images', id));
-  const containers = inDependencyOrder(members.map(saveContainer));
-  return { containers, source: composeSourceOf(labels), home: labels[HOME_LABEL] };
+  return { source: composeSourceOf(labels), home: labels[HOME_LABEL] };
+}
+
+/** True if a container is part of the project. */
+export async function hasMembers(ctx: Ctx, engine: DockerClient, project: string): Promise<boolean> {
+  return (await listMembers(ctx, engine, project)).length > 0;
+}
+
+async function listMembers(ctx: Ctx, engine: DockerClient, project: string): Promise<ContainerSummary[]> {
+  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
+  const members: ContainerSummary[] = [];
+  for (const one of await engine.list(ctx, 'containers', projectFilter(project)))
+    if (!isTransient(one) && (await composeProjectOf(one, inspectImage)) === project) members.push(one);
+  return members;
 }
 
 /** Inspects the containers of a project, the oldest first. */
 export async function inspectMembers(ctx: Ctx, engine: DockerClient, project: string): Promise<Container[]> {
-  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
+  return inspectListed(ctx, engine, await listMembers(ctx, engine, project));
+}
+
+/** Returns the oldest first, and leaves out those that are gone. */
+async function inspectListed(
+  ctx: Ctx,
+  engine: DockerClient,
+  listed: readonly ContainerSummary[],
+): Promise<Container[]> {
   const members: Container[] = [];
-  for (const id of await engine.labeledContainers(ctx, project)) {
-    const inspected = await engine.inspect(ctx, 'containers', id);
-    if (inspected === null || isTransient(inspected.Config)) continue;
-    if ((await composeProjectOf(inspected, inspectImage)) === project) members.push(inspected);
+  for (const { Id } of listed) {
+    const inspected = await engine.inspect(ctx, 'containers', Id);
+    if (inspected !== null) members.push(inspected);
   }
   const createdMs = ({ Created }: Container) => Date.parse(Created);
   return members.toSorted((one, other) => createdMs(one) - createdMs(other));

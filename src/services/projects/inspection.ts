@@ -8,7 +8,7 @@ import { isLinkInBackup } from './agreed-paths.js';
 import { findManager } from './definition/managers.js';
 import type { Definition } from './model/definition.js';
 import { isProjectName, parseProjectName } from './model/name.js';
-import { observeContainers } from '../../docker/compose-objects.js';
+import { hasMembers, observeOrigin } from '../../docker/compose-objects.js';
 import { gapOf, isBackedUpInPlace } from './places/place.js';
 import { jobMountOf } from './places/scan.js';
 import type { PathChange, Protection } from './model/state.js';
@@ -67,8 +67,8 @@ export async function inspectProject(
   const { node, records, reports } = deps;
   const { definition, places, state } = await requireProject(ctx, deps, project);
   const { home = node, files, source } = definition.deployment;
-  const { containers } = await observeContainers(ctx, deps.engine, project);
-  const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };
+  const hasContainers = await hasMembers(ctx, deps.engine, project);
+  const record = { ...state, name: project, node, hasContainers, places: [...places] };
   const {
     gaps,
     isPromised,
@@ -187,12 +187,11 @@ export async function listDirectories(ctx: Ctx, deps: ProjectDeps): Promise<Proj
   for (const name of [...new Set([...labeled, ...(await store.projects())])]
     .filter(isProjectName)
     .toSorted()) {
-    const { containers, source } = await observeContainers(ctx, engine, name);
+    const { source } = (await observeOrigin(ctx, engine, name)) ?? {};
     // The labels of a manager's project name a path in its container.
-    const named =
-      containers.length > 0
-        ? ((await findManager(ctx, engine, source))?.source ?? source)
-        : (await store.findDefinition(name))?.deployment.source;
+    const named = source
+      ? ((await findManager(ctx, engine, source))?.source ?? source)
+      : (await store.findDefinition(name))?.deployment.source;
     const directory = named?.directory ?? (await store.originals(name)).at(-1)?.projectDirectory;
     if (directory === undefined) continue;
     found.push({ name, directory: directory.startsWith('/') ? await userDisk.targetOf(directory) : null });
@@ -210,8 +209,7 @@ export async function locateProject(ctx: Ctx, deps: ProjectDeps, project: string
   const named = reports.known().filter(({ name }) => name === parseProjectName(project));
   const own = named.find((record) => record.node === node);
   if (own) return reports.ownerOf(own)?.node ?? node;
-  if ((await observeContainers(ctx, deps.engine, parseProjectName(project))).containers.length > 0)
-    return node;
+  if (await hasMembers(ctx, deps.engine, parseProjectName(project))) return node;
   const { damaged, manifests } = await store.list(project);
   const recorded = named
     .filter((record) => reports.ownerOf(record) === undefined)

@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
 import { inspectMembers } from '../../docker/compose-objects.js';
 import { isTransient, networksOf } from '../../docker/container-spec.js';
-import type { Container, Image, Mount } from '../../docker/shapes.js';
+import type { Container, Image, Mount, Volume } from '../../docker/shapes.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
 import type { PathMount } from '../../volumes/paths/list.js';
@@ -63,16 +63,25 @@ export async function observeObjects(
   );
   const mounts = members.flatMap(({ Mounts }) => Mounts);
   const mounted = mounts.map((mount) => volumeOf(core, mount));
+  const labeled = await engine.list(ctx, 'volumes', projectFilter(project));
+  const atPaths = core.pathMounts.all().flatMap((one) => (one.project === project ? one.volume : []));
   const volumeNames = new Set([
     ...mounted,
-    ...core.pathMounts.all().flatMap((one) => (one.project === project ? one.volume : [])),
-    ...(await engine.labeledVolumes(ctx, project)),
+    ...atPaths,
+    ...labeled.map(({ Name }) => Name),
     ...declared,
     ...required,
   ]);
   volumeNames.delete('');
+  const unlabeled = atPaths.length > 0 ? await engine.list(ctx, 'volumes', { name: atPaths }) : [];
+  const own = await ownAmong(ctx, core, [
+    ...labeled,
+    ...unlabeled.filter(({ Name }) => atPaths.includes(Name)),
+  ]);
   const volumes = await Promise.all(
-    [...volumeNames].toSorted().map((name) => observeVolume(ctx, core, name, mounted.includes(name))),
+    [...volumeNames]
+      .toSorted()
+      .map((name) => observeVolume(ctx, core, name, mounted.includes(name), own.get(name))),
   );
   return {
     containers,
@@ -111,17 +120,45 @@ function pathMountOf({ pathMounts }: Core, name: string): PathMount | undefined 
   return pathMounts.all().find(({ volume }) => volume === name);
 }
 
-async function observeVolume(ctx: Ctx, core: Core, name: string, isMounted: boolean): Promise<SavedVolume[]> {
+/**
+ * Returns the listed volumes of this plugin, by name. The plugin can be installed under any name, so one of
+ * them is inspected to learn it. Inspecting all is slow: for each, the engine calls the plugin four times.
+ */
+async function ownAmong(ctx: Ctx, core: Core, listed: readonly Volume[]): Promise<Map<string, Volume>> {
+  const sample = listed.find(({ Driver, Name }) => Driver !== 'local' && core.records.readableVolume(Name));
+  const inspected = sample ? await core.engine.inspect(ctx, 'volumes', sample.Name) : null;
+  const isOwn = inspected !== null && inspected.Status.id === core.records.readableVolume(inspected.Name)?.id;
+  const own = listed.filter(({ Driver }) => isOwn && Driver === inspected.Driver);
+  return new Map(own.map((volume) => [volume.Name, volume]));
+}
+
+/** @param listed what `ownAmong` has found */
+async function observeVolume(
+  ctx: Ctx,
+  core: Core,
+  name: string,
+  isMounted: boolean,
+  listed: Volume | undefined,
+): Promise<SavedVolume[]> {
+  const mount = pathMountOf(core, name);
+  const describe = ({ Driver, Labels, Options }: Volume, id: string | null): SavedVolume[] => [
+    {
+      name,
+      id,
+      isMounted,
+      ...(mount && { path: mount.named }),
+      spec: { Driver, DriverOpts: Options, Labels },
+    },
+  ];
+  // Only an inspection waits for a volume that is being created or removed.
+  const ready = listed && (await core.records.fetch(ctx, name));
+  if (listed && ready?.status === 'ready') return describe(listed, ready.id);
+
   const inspected = await core.engine.inspect(ctx, 'volumes', name);
   if (inspected === null) return [];
-  const { Driver, Labels, Options } = inspected;
-  // The plugin can be installed under any name, and a volume of another driver can have the name of one of
-  // its own.
-  const record = Driver === 'local' ? null : await core.records.fetch(ctx, name);
-  const isOwn = record !== null && inspected.Status.id === record.id;
-  const spec = { Driver, DriverOpts: Options, Labels };
-  const mount = pathMountOf(core, name);
-  return [{ name, id: isOwn ? record.id : null, isMounted, ...(mount && { path: mount.named }), spec }];
+  // A volume of another driver can have the name of one of this plugin.
+  const record = inspected.Driver === 'local' ? null : await core.records.fetch(ctx, name);
+  return describe(inspected, inspected.Status.id === record?.id ? record.id : null);
 }
 
 /**

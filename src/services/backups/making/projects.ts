@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import { observeContainers } from '../../../docker/compose-objects.js';
+import { inspectMembers } from '../../../docker/compose-objects.js';
+import { isRunning } from '../../../docker/saved-container.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isWithin } from '../../../lib/paths.js';
 import {
@@ -178,12 +179,8 @@ async function healthOf(
 ): Promise<ReadProject['health']> {
   const record = projects.protectedHere().find((one) => one.name === name);
   if (record?.failure) return 'broken';
-  const { containers } = await observeContainers(ctx, engine, name);
-  const running = containers.filter(({ wasRunning }) => wasRunning);
-  for (const { id } of running) {
-    const container = await engine.inspect(ctx, 'containers', id);
-    if (container && isFailingNow(container)) return 'broken';
-  }
+  const running = (await inspectMembers(ctx, engine, name)).filter(isRunning);
+  if (running.some(isFailingNow)) return 'broken';
   return running.length > 0 ? 'working' : 'unknown';
 }
 

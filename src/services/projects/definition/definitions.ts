@@ -12,7 +12,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
-import type { ComposeSource } from '../../../docker/compose-source.js';
+import { type ComposeSource, composeSourceOf } from '../../../docker/compose-source.js';
 import { projectOf } from '../../../docker/container-spec.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -31,7 +31,7 @@ import {
   unparsedFilesOf,
   withMountedFilesOf,
 } from '../model/deployment.js';
-import { observeContainers } from '../../../docker/compose-objects.js';
+import { observeOrigin } from '../../../docker/compose-objects.js';
 import { observeImages, observeProject } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
@@ -404,9 +404,9 @@ export class Definitions {
     containers: readonly SavedContainer[],
     asRead: readonly SavedFile[] = [],
   ): Promise<Deployment> {
-    const observed = await observeContainers(ctx, this.#deps.engine, project);
-    const origin = observed.containers.length > 0 || stored === null ? observed : stored.deployment;
-    const { source, home } = origin;
+    const observed = await observeOrigin(ctx, this.#deps.engine, project);
+    const { source, home } = observed ??
+      stored?.deployment ?? { source: composeSourceOf({}), home: undefined };
     // Compose has just done without a file that is missing now, unless all are gone.
     const present = await this.#read(ctx, project, { source, home, files: [], asRead }, containers);
     const isGone = stored !== null && !hasComposeFile(present);

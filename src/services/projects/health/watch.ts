@@ -8,8 +8,8 @@ import { uptime } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { isManuallyStopped } from '../../../docker/boot-hold.js';
-import { projectFilter } from '../../../docker/client.js';
-import { hasOwnComposeLabels, PROJECT_LABEL, ROLE_LABEL } from '../../../docker/container-labels.js';
+import { inspectMembers } from '../../../docker/compose-objects.js';
+import { PROJECT_LABEL, ROLE_LABEL } from '../../../docker/container-labels.js';
 import { isTransient, serviceOf } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
@@ -189,14 +189,7 @@ export class HealthWatch {
       const single = await engine.inspect(ctx, 'containers', application.slice(1));
       return single !== null && engine.volumesOf(single).length > 0 ? [single] : [];
     }
-    if (!isProjectName(application)) return [];
-    const members: Container[] = [];
-    const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
-    for (const listed of await engine.list(ctx, 'containers', projectFilter(application))) {
-      const container = isTransient(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
-      if (container !== null && (await hasOwnComposeLabels(container, inspectImage))) members.push(container);
-    }
-    return members;
+    return isProjectName(application) ? inspectMembers(ctx, engine, application) : [];
   }
 
   async #judgeProject(ctx: Ctx, project: string, known: readonly FailedContainer[]): Promise<Judged[]> {

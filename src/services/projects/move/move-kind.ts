@@ -30,7 +30,7 @@ import { checkOwnFiles, readOwnFiles, writeOwnFiles } from '../../../docker/own-
 import { awaitStartup } from '../../../docker/startup.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import { observeContainers } from '../../../docker/compose-objects.js';
+import { hasMembers, observeContainers } from '../../../docker/compose-objects.js';
 import { sendImages, withImageIds } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
@@ -261,7 +261,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
   await savePlan(deps, starting);
   try {
     // A repeated step must not replace a file that a container there has mounted.
-    if ((await observeContainers(ctx, engine, definition.project)).containers.length === 0)
+    if (!(await hasMembers(ctx, engine, definition.project)))
       for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path, realPaths);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
     await mountPathsThere(ctx, deps, plan);

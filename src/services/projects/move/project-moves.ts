@@ -10,7 +10,7 @@ import type { OperationKind } from '../../../operations/operation.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
 import { parseProjectName } from '../model/name.js';
 import type { Deployment } from '../model/deployment.js';
-import { observeContainers } from '../../../docker/compose-objects.js';
+import { hasMembers, observeContainers } from '../../../docker/compose-objects.js';
 import { observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
@@ -93,7 +93,7 @@ export class ProjectMoves implements ProjectMoveRequests {
   /** Like Compose, prefers a project on this host to one with the same name elsewhere. */
   async #findHost(ctx: Ctx, project: string): Promise<string> {
     const { hosts, node: own, records } = this.#deps;
-    if ((await observeContainers(ctx, this.#deps.engine, project)).containers.length > 0) return own;
+    if (await hasMembers(ctx, this.#deps.engine, project)) return own;
     const { nodes, failures } = await hosts.search(ctx, project);
     const [only, ...more] = nodes;
     if (only !== undefined && more.length === 0) return only;

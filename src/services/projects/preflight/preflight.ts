@@ -9,7 +9,7 @@ import { sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
 import type { ProjectObjects } from '../model/definition.js';
-import { inspectMembers } from '../../../docker/compose-objects.js';
+import { hasMembers } from '../../../docker/compose-objects.js';
 import type { Packer } from '../sending/packer.js';
 import { type Blocker, blocker, type PreflightResult } from './result.js';
 import { checkArchitecture, checkFeatures, checkNames } from './engine.js';
@@ -74,7 +74,7 @@ export class Preflight {
   /** Compares this host with the needs of a project. */
   async check(ctx: Ctx, needs: Needs): Promise<PreflightResult> {
     const { engine } = this.#core;
-    if ((await inspectMembers(ctx, this.#core.engine, needs.project)).length > 0) {
+    if (await hasMembers(ctx, this.#core.engine, needs.project)) {
       const text = `has a project ${needs.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`;
       return { blockers: [blocker('project_exists', text)], absentPaths: [], differentPaths: [] };
     }

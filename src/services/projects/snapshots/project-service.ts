@@ -178,11 +178,10 @@ export class ProjectService implements ProjectRequests {
     onDisk: Deployment | undefined,
   ): Promise<Deployment | null> {
     const deps = this.#deps;
+    if (onDisk === undefined) return this.#storedUnlessSame(ctx, project, undefined);
     const { containers } = await observeContainers(ctx, deps.engine, project);
-    const present = onDisk && (await withImages(ctx, deps, onDisk));
-    return present && isProvenBy(present, containers)
-      ? present
-      : this.#storedUnlessSame(ctx, project, present);
+    const present = await withImages(ctx, deps, onDisk);
+    return isProvenBy(present, containers) ? present : this.#storedUnlessSame(ctx, project, present);
   }
 
   /**

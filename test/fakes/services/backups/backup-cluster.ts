@@ -13,7 +13,7 @@ import { Notifications } from '../../../../src/cluster/notifications/notificatio
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { ComposeSource } from '../../../../src/docker/compose-source.js';
-import { PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
+import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import { KeyedMutex } from '../../../../src/lib/keyed-mutex.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
@@ -28,7 +28,7 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { Config } from '../../../../src/config/config.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 
-import { type Collection, parseInspection } from '../../../../src/docker/shapes.js';
+import { type Collection, parseInspection, parseList } from '../../../../src/docker/shapes.js';
 
 import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
@@ -247,7 +247,10 @@ export class BackupCluster extends UndoCluster {
       runningUsers: (ctx, volumes) => engine.runningUsers(ctx, volumes),
       stopContainer: (ctx, id) => engine.stopContainer(ctx, id),
       userContainers: () => Promise.resolve(this.#listed(node)),
-      list: (ctx, collection) => engine.list(ctx, collection),
+      list: (ctx, collection, { label } = {}) =>
+        label === undefined
+          ? engine.list(ctx, collection)
+          : this.#labeled(node, collection, label[0]!).then((all) => parseList(collection, all)),
       runInContainer: (_ctx, { container, text, user }) => {
         this.actions.push(`${text} in ${container}${user && ` as ${user}`}`);
         return Promise.resolve(text === 'false' ? 1 : 0);
@@ -259,6 +262,24 @@ export class BackupCluster extends UndoCluster {
       inspect,
       readFile: (_ctx, container, file) => Promise.resolve(Buffer.from(`${file} of ${container}`)),
     });
+  }
+
+  /** Answers a list with the filter of a project. */
+  async #labeled(node: string, kind: Collection, label: string): Promise<unknown> {
+    const isOfProject = (project = '') => label === `${PROJECT_LABEL}=${project}`;
+    if (kind === 'volumes') {
+      const names = isOfProject(this.volumeLabels[PROJECT_LABEL]) ? ['db'] : [];
+      const described = names.map(async (Name) => ({ Name, ...(await this.#answer(node, kind, Name)) }));
+      return { Volumes: await Promise.all(described) };
+    }
+    const members = this.#listed(node).filter(({ project }) => isOfProject(project));
+    return Promise.all(
+      members.map(async ({ id, volumes }) => {
+        const { Config, Image } = (await this.#answer(node, kind, id))!;
+        const Mounts = volumes.map((Name) => ({ Type: 'volume', Name, Driver: 'openebs' }));
+        return { Id: id, ImageID: Image, Labels: labelsOf(Config), Mounts };
+      }),
+    );
   }
 
   async #answer(node: string, kind: Collection, key: string): Promise<JsonObject | null> {
