@@ -21,6 +21,31 @@ export class SharedCalls<Value> {
 }
 
 /**
+ * Like `SharedCalls`, but nobody gets a result from before their call: those who come during one call share
+ * the next.
+ */
+export class FreshCalls<Value> {
+  readonly #running = new Map<string, Promise<Value>>();
+  readonly #next = new Map<string, Promise<Value>>();
+
+  run(key: string, call: () => Promise<Value>): Promise<Value> {
+    const running = this.#running.get(key);
+    if (running === undefined) {
+      const begun = call().finally(() => this.#running.delete(key));
+      this.#running.set(key, begun);
+      return begun;
+    }
+    const begin = () => {
+      this.#next.delete(key);
+      return this.run(key, call);
+    };
+    const next = this.#next.get(key) ?? running.then(begin, begin);
+    this.#next.set(key, next);
+    return next;
+  }
+}
+
+/**
  * Returns a function that answers with the last value of a slow `read`, and renews it in the background once
  * it is `everyMs` old. It waits for a new value if the last one is four times as old. `read` must not reject.
  */

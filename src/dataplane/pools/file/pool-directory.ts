@@ -3,6 +3,7 @@ import { lstat, readdir, realpath, stat, statfs } from 'node:fs/promises';
 import { AppError } from '../../../errors.js';
 import { unlessMissing } from '../../../lib/files.js';
 import { onDisk } from '../../../lib/on-disk.js';
+import { FreshCalls } from '../../../lib/shared-calls.js';
 import { formatSize } from '../../../lib/size.js';
 import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../../lib/mount-info.js';
@@ -91,12 +92,19 @@ export const XFS_MAGIC = 0x58465342;
 /** The type that statfs(2) reports for btrfs. */
 export const BTRFS_MAGIC = 0x9123683e;
 
+/** By the directory of a pool. */
+const measurements = new FreshCalls<PoolDisk>();
+
 /**
  * Measures the disk of a pool.
  * @throws the error of Node.js if the pool cannot be read
  */
 export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> {
   const directory = paths.view(paths.pool(pool));
+  return measurements.run(directory, () => measureDisk(pool, directory));
+}
+
+async function measureDisk(pool: string, directory: string): Promise<PoolDisk> {
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
   const { type, blocks, bavail, bsize, files, ffree } = space;
   const claimedBytes = claimedBytesOn(String(dev));

@@ -13,7 +13,7 @@ import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
-import { SharedCalls } from '../../../lib/shared-calls.js';
+import { FreshCalls, SharedCalls } from '../../../lib/shared-calls.js';
 import type { HostPaths } from '../../host-paths.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { FORGET, LostDataError } from '../pool.js';
@@ -47,7 +47,7 @@ export async function requireData(paths: PoolPaths, pool: string): Promise<void>
 }
 
 /** By the directory of a pool. The volumes of a snapshot or of a boot all ask at once. */
-const diskChecks = new SharedCalls<void>();
+const diskChecks = new FreshCalls<void>();
 const markings = new SharedCalls<void>();
 
 /** Checks that a pool has its disk (`Pool.requireDisk`). */
