@@ -33,6 +33,8 @@ export class Keeper {
   readonly #locks = new KeyedMutex();
   /** By the monotonic clock. */
   #failedAt = -Infinity;
+  /** How many checks have begun, and the number of the last one that has succeeded. */
+  readonly #checks = { begun: 0, passed: 0 };
 
   constructor(options: KeeperOptions) {
     this.#options = options;
@@ -43,7 +45,10 @@ export class Keeper {
    * signal aborts.
    */
   start(ctx: Ctx): Promise<void> {
+    const { begun } = this.#checks;
     return this.#locks.run(KEEPER_NAME, ctx.signal, async () => {
+      // The volumes of a snapshot all ask at once, and any check that began after their call serves them all.
+      if (this.#checks.passed > begun) return;
       if (performance.now() - this.#failedAt < RETRY_MS) return;
       await this.#ensure(ctx).catch((err: unknown) => {
         if (ctx.signal.aborted) throw err;
@@ -62,8 +67,10 @@ export class Keeper {
   }
 
   async #ensure(ctx: Ctx): Promise<void> {
+    this.#checks.begun += 1;
     try {
       await this.#run(ctx);
+      this.#checks.passed = this.#checks.begun;
       this.#failedAt = -Infinity;
     } catch (reason) {
       // A timeout of the caller, for example after a long wait for the lock, does not mean that the keeper
