@@ -4,6 +4,8 @@
  */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
+import { WRITES_AT_ONCE } from '../cluster/state/record-cache.js';
+import { forEachConcurrently } from '../lib/concurrently.js';
 import { failPoint } from '../lib/fail-points.js';
 import { InterruptiblePause } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
@@ -226,7 +228,7 @@ export class Operations {
    * and has cleaned up.
    */
   async abandon(ctx: Ctx, { id, volumes }: OperationRecord): Promise<void> {
-    for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
+    await this.release(ctx, id, volumes);
     const endedAt = new Date().toISOString();
     await this.change(ctx, id, (now) => {
       if (now.state !== 'running') return now;
@@ -237,7 +239,13 @@ export class Operations {
 
   /** Ends all reservations of an operation whose record is missing. */
   async freeVolumes(ctx: Ctx, id: string): Promise<void> {
-    for (const { name } of await this.#reservedBy(ctx, id)) await this.#deps.records.unreserve(ctx, name, id);
+    await this.release(ctx, id, await this.#reservedBy(ctx, id));
+  }
+
+  /** Ends the reservations of an operation for these volumes. */
+  release(ctx: Ctx, id: string, volumes: readonly VolumeKey[]): Promise<void> {
+    const { records } = this.#deps;
+    return forEachConcurrently(volumes, WRITES_AT_ONCE, ({ name }) => records.unreserve(ctx, name, id));
   }
 
   /** For the runner: frees the volumes of the operation, and then records its end. */
@@ -246,7 +254,7 @@ export class Operations {
     { id, volumes }: OperationRecord,
     state: Exclude<OperationRecord['state'], 'running'>,
   ): Promise<OperationRecord> {
-    for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, id);
+    await this.release(ctx, id, volumes);
     await failPoint('before operation end');
     const endedAt = new Date().toISOString();
     const ended = await this.change(ctx, id, (now) => {

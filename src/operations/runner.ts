@@ -409,8 +409,8 @@ class Run {
     return this.#deps.records.reserve(ctx, volume, { operation: id, kind, node, hold });
   }
 
-  async #release(ctx: Ctx, volumes: readonly VolumeKey[]): Promise<void> {
-    for (const { name } of volumes) await this.#deps.records.unreserve(ctx, name, this.#begun.id);
+  #release(ctx: Ctx, volumes: readonly VolumeKey[]): Promise<void> {
+    return this.#deps.operations.release(ctx, this.#begun.id, volumes);
   }
 
   readonly #reportProgress = (doneBytes: number, totalBytes: number, activity?: string): void => {

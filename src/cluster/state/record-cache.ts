@@ -31,6 +31,9 @@ export type RecordedChange = { readonly put: string; readonly value: string } | 
 /** Gets the keys that have changed, and the entries that they had before. */
 export type ChangeListener = (keys: readonly string[], former: ReadonlyMap<string, Entry | null>) => void;
 
+/** For the records of many volumes: writes that overlap share one save of the file. */
+export const WRITES_AT_ONCE = 16;
+
 const SAVE_DELAY_MS = 200;
 const SAVE_AGAIN_MS = 5000;
 

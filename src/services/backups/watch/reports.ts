@@ -2,8 +2,10 @@
  * Writes the ends of backups, restores and verifications into the records of their volumes, and announces
  * successes. Failures reach users as problems of `status`.
  */
+import { WRITES_AT_ONCE } from '../../../cluster/state/record-cache.js';
 import type { Ctx } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { releasedUpTo } from '../backup-health.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
@@ -50,7 +52,7 @@ export class Reports {
 
   /** Call it once for the whole run, when the repository has all of it. */
   async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
-    for (const { volume, backup } of backups) {
+    await forEachConcurrently(backups, WRITES_AT_ONCE, async ({ volume, backup }) => {
       await this.#change(ctx, volume, (now) => ({
         ...now,
         last: backup,
@@ -58,7 +60,7 @@ export class Reports {
         failure: undefined,
       }));
       this.#note('create', volume, { backup: backup.id, repository: backup.repository });
-    }
+    });
     await this.#announce(ctx, `The backup of ${subject} has succeeded.`);
   }
 
