@@ -26,7 +26,7 @@ export interface ObservedContainers extends Origin {
   readonly containers: SavedContainer[];
 }
 
-/** Observes the containers of a project. Those of `compose run` and of hooks are not part of it. */
+/** Observes the containers that `listMembers` finds. */
 export async function observeContainers(
   ctx: Ctx,
   engine: DockerClient,
@@ -66,7 +66,12 @@ export async function hasMembers(ctx: Ctx, engine: DockerClient, project: string
   return (await listMembers(ctx, engine, project)).length > 0;
 }
 
-async function listMembers(ctx: Ctx, engine: DockerClient, project: string): Promise<ContainerSummary[]> {
+/** Lists the containers of a project. Those of `compose run` and of hooks are not part of it. */
+export async function listMembers(
+  ctx: Ctx,
+  engine: DockerClient,
+  project: string,
+): Promise<ContainerSummary[]> {
   const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
   const members: ContainerSummary[] = [];
   for (const one of await engine.list(ctx, 'containers', projectFilter(project)))

@@ -3,6 +3,7 @@ import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
 import { withRestoreTime } from './hosts/restores.js';
 import { observeObjects, observeProject } from './observation.js';
+import { observeProjectVolumes } from './observed-volumes.js';
 import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
 import { findNeighbours } from './rollback/neighbours.js';
 import type { ProjectService } from './snapshots/project-service.js';
@@ -38,6 +39,7 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
       ]);
       return observeObjects(ctx, deps, { project, members }, { required });
     },
+    observeVolumes: (ctx, project) => observeProjectVolumes(ctx, deps, project),
     listSnapshots: async (name) =>
       (await store.list(name)).manifests.filter(({ state }) => state === 'complete'),
     neighboursOf: (ctx, name) => findNeighbours(ctx, deps, name),

@@ -17,6 +17,7 @@ import type { ComposeFiles } from './sending/compose-files.js';
 import type { Shipment } from './sending/shipment.js';
 import type { SnapshotContents } from './snapshots/reading.js';
 import type { InspectOptions } from './tracker.js';
+import type { ProjectVolumes } from './observed-volumes.js';
 
 export interface InspectRequest extends InspectOptions {
   /** Also reads the secrets and configs that Compose has copied into its containers. */
@@ -41,6 +42,8 @@ export interface Projects {
    * @param members its containers, if the caller has them. All volumes that they mount then count as its own
    */
   observe(ctx: Ctx, name: string, members?: readonly Container[]): Promise<ProjectObjects>;
+  /** Like `observe`, but quicker. */
+  observeVolumes(ctx: Ctx, name: string): Promise<ProjectVolumes>;
   /** Returns the containers outside of the project, and the services of other projects that are down. */
   neighboursOf(ctx: Ctx, name: string): Promise<Neighbour[]>;
   /** Null if this host does not follow the project. */

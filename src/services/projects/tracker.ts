@@ -42,7 +42,7 @@ import { findMissing, lossesOfFiles, watchedFilesOf } from './losses/files.js';
 import { reviewLosses } from './losses/review.js';
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
-import { observeProject } from './observation.js';
+import { observeProjectVolumes } from './observed-volumes.js';
 import { findUnmountedLogs } from './places/database-logs.js';
 import { findUserDisks } from './places/disks.js';
 import { isBackedUpInPlace } from './places/place.js';
@@ -415,7 +415,7 @@ export class ProjectTracker {
   async #mountsVolume(ctx: Ctx, project: string): Promise<boolean> {
     const listed = await this.#deps.engine.list(ctx, 'containers', projectFilter(project));
     if (listed.every((container) => this.#deps.engine.volumesOf(container).length === 0)) return false;
-    const { volumes } = await observeProject(ctx, this.#deps, project);
+    const { volumes } = await observeProjectVolumes(ctx, this.#deps, project);
     return volumes.some(({ id, isMounted }) => id !== null && isMounted);
   }
 

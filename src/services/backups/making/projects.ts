@@ -50,14 +50,14 @@ export interface ReadProject {
 /** Describes a project, also one that this host does not have. */
 export async function findProject(ctx: Ctx, deps: BackupDeps, name: string): Promise<FoundProject> {
   const { projects, node } = deps;
-  const objects = await projects.observe(ctx, name);
+  const objects = await projects.observeVolumes(ctx, name);
   const record = projects.owners().find((one) => one.name === name && one.node === node);
   // After `down`, only the record says which external volumes are its own.
   const recorded = record ? volumesOf(record).filter((volume) => deps.records.readableVolume(volume)) : [];
   const leftOut = (record?.places ?? []).filter(({ isLeftOut }) => isLeftOut).map(({ source }) => source);
   return {
     name,
-    hasContainers: objects.containers.length > 0,
+    hasContainers: objects.hasContainers,
     isFollowed: (await projects.findState(name)) !== null,
     volumes: [...new Set([...ownVolumeNames(objects), ...recorded])].filter((one) => !leftOut.includes(one)),
   };
@@ -95,7 +95,8 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
     readsFiles: true,
     withSecrets: true,
   });
-  if (found === null) return withoutFiles(name, host, ownVolumeNames(await projects.observe(ctx, name)));
+  if (found === null)
+    return withoutFiles(name, host, ownVolumeNames(await projects.observeVolumes(ctx, name)));
   rejectChangedPaths(found);
   const { definition, places, scans, state } = found;
   const { containers, deployment, networks, volumes } = definition;

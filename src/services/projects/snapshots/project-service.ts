@@ -21,6 +21,7 @@ import { isProjectName, parseProjectName } from '../model/name.js';
 import { existingDirectories, type Manifest } from '../model/manifest.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { observeProject, rejectIfJustUpdated, withImages } from '../observation.js';
+import { observeProjectVolumes } from '../observed-volumes.js';
 import type {
   BegunSnapshot,
   ListedProject,
@@ -130,7 +131,7 @@ export class ProjectService implements ProjectRequests {
   }
 
   async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
-    const objects = await observeProject(ctx, this.#deps, parseProjectName(project));
+    const objects = await observeProjectVolumes(ctx, this.#deps, parseProjectName(project));
     return this.#deps.snapshots.estimate(ctx, ownVolumeNames(objects));
   }
 
