@@ -290,10 +290,7 @@ export const figures = {
   backups: {
     'backup of a project with 40 small mounts': {},
     'backup of a project with 40 small mounts: jobs': {},
-    'backup of a project with 40 small volumes': {
-      slack: 1.5,
-      cause: 'each volume is frozen and copied by itself',
-    },
+    'backup of a project with 40 small volumes': {},
     'backup of a project with 40 small volumes: jobs': {},
     'backup of 20,000 unchanged files': {},
     'backup of 20,000 unchanged files: jobs': {},
