@@ -272,7 +272,7 @@ describe('the mount of a job', () => {
       return Promise.resolve({ code: 0, errors: [] });
     };
     const places = sources.map((source) => stub<Place>({ kind: 'directory', source }));
-    const scans = await createScanner({ run }, disk, () => [])(ctx, places);
+    const scans = await createScanner({ run }, disk, () => [])(ctx, places, []);
     expect(sources.map((one) => scans.get(one)?.type)).toEqual([
       'special',
       'untrusted link',
