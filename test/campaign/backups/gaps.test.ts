@@ -162,8 +162,12 @@ test('a restore takes no stale backup if another repository has a newer one', as
   await runOn(host, 'mail_db', 'echo newer > /data/file');
   await openebsOk(host, 'backup create mail_db --repo second --yes');
   await host.ok('volume', 'rm', 'mail_db');
-  for (const words of ['mail_db', '--project mail', '--all --files-in /var/lib/restored'])
+  for (const words of ['mail_db', '--project mail'])
     await expectFailure(`backup restore ${words}`, '--repo second');
-  await openebsOk(host, 'backup restore mail_db --repo second');
-  expect(await runOn(host, 'mail_db', 'cat /data/file')).toBe('newer');
+  // `--all` reads each repository that root has added.
+  for (const words of ['mail_db --repo second', '--all --files-in /var/lib/restored']) {
+    await openebsOk(host, `backup restore ${words}`);
+    expect(await runOn(host, 'mail_db', 'cat /data/file')).toBe('newer');
+    await host.ok('volume', 'rm', 'mail_db');
+  }
 });
