@@ -13,6 +13,7 @@ import { PoolMounts } from '../../src/dataplane/pools/file/disks/pool-mounts.js'
 import { hookFailPoints } from '../../src/lib/fail-points.js';
 import { createLog } from '../../src/log.js';
 import { PoolService, type PoolServiceDeps } from '../../src/volumes/pools/pool-service.js';
+import { sampleOf } from '../support/exhaustive.js';
 import { provideKeeperPrograms } from '../support/keeper.js';
 import { run } from '../support/real-pools.js';
 import { stub } from '../support/stub.js';
@@ -84,12 +85,14 @@ function problemsOf(mounts: PoolMounts): Promise<string[]> {
 
 const COPY = 'cp --sparse=always $IMAGES/fast.xfs $DISK/fast.xfs';
 
-it.each([
-  ['a disk with a copy is mounted over it', `${COPY}; mount --bind $DISK $IMAGES`],
-  ['a copy is renamed over it', `${COPY}; mv $DISK/fast.xfs $IMAGES/`],
-  ['a link to a copy replaces it', `${COPY}; ln -sf $DISK/fast.xfs $IMAGES/`],
-  ['it is deleted', 'rm $IMAGES/fast.xfs'],
-])('a pool is refused, also after a restart and after a boot, if %s', async (_what, script) => {
+it.each(
+  sampleOf([
+    ['a disk with a copy is mounted over it', `${COPY}; mount --bind $DISK $IMAGES`],
+    ['a copy is renamed over it', `${COPY}; mv $DISK/fast.xfs $IMAGES/`],
+    ['a link to a copy replaces it', `${COPY}; ln -sf $DISK/fast.xfs $IMAGES/`],
+    ['it is deleted', 'rm $IMAGES/fast.xfs'],
+  ]),
+)('a pool is refused, also after a restart and after a boot, if %s', async (_what, script) => {
   const { mounts, pools } = await startPlugin();
   await pools.create(ctx, 'fast', { sizeBytes }, isUnused);
   expect(await mounts.findMovedImage('fast')).toBeNull();

@@ -7,6 +7,7 @@ import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import type { State } from '../../src/cluster/state/state.js';
 import { startEtcd, type TestEtcd } from '../support/etcd.js';
+import { furtherTest } from '../support/exhaustive.js';
 import { createLogLines } from '../support/log-lines.js';
 
 const log = createLog('silent');
@@ -176,7 +177,7 @@ describe('proposals in etcd', () => {
     expect(await valueOf(key)).toBeUndefined();
   });
 
-  it('use leases with at most a thousand keys each', async () => {
+  furtherTest('use leases with at most a thousand keys each', async () => {
     const names = Array.from({ length: 3000 }, (_, index) => `${prefix}/${String(index)}`);
     const [one, two] = [start('one'), start('two')];
     for (const name of names.slice(0, 2500)) one.backend.want(name, wanted('v'));

@@ -12,6 +12,7 @@ import { LostDataError, type Replica } from '../../src/dataplane/pools/pool.js';
 import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { ignore, labelOf } from '../contract/snapshots-contract.js';
 import { waitFor } from '../support/exec.js';
+import { sampleOf } from '../support/exhaustive.js';
 import { PoolHost, readText, run } from '../support/real-pools.js';
 
 const MIB = 2 ** 20;
@@ -440,16 +441,18 @@ it.each([
   expect(extents).not.toMatch(/delalloc|unwritten/);
 });
 
-it.each<[FailPoint, hasSwitched: boolean]>([
-  ['before snapshot rename', false],
-  ['after snapshot rename', false],
-  ['before rollback switch', false],
-  ['after rollback switch', true],
-  ['before snapshot withdrawal', true],
-  ['after snapshot withdrawal', true],
-  ['before growth of exchanged data', true],
-  ['before file rename', true],
-])(
+it.each(
+  sampleOf<[FailPoint, hasSwitched: boolean]>([
+    ['before snapshot rename', false],
+    ['after snapshot rename', false],
+    ['before rollback switch', false],
+    ['after rollback switch', true],
+    ['before snapshot withdrawal', true],
+    ['after snapshot withdrawal', true],
+    ['before growth of exchanged data', true],
+    ['before file rename', true],
+  ]),
+)(
   'an exchange that is interrupted %s keeps both versions, and can be repeated',
   async (wanted, hasSwitched) => {
     const small = await create('small');

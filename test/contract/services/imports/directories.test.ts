@@ -12,6 +12,7 @@ import { type CopyPair, JobDirectories } from '../../../../src/services/imports/
 import { createLog } from '../../../../src/log.js';
 import { createFakeDirectories, type DirectoryWorld } from '../../../fakes/services/imports/directories.js';
 import { sleep } from '../../../support/exec.js';
+import { furtherTest } from '../../../support/exhaustive.js';
 import { BUILD_MS, buildImage, createImageJobs } from '../../../support/image-jobs.js';
 import { run } from '../../../support/real-pools.js';
 import { describeDirectories, type DirectoriesUnderTest } from './directories-contract.js';
@@ -226,7 +227,7 @@ describe('with real programs', () => {
     expect([fs.statSync(copied).blocks < 1000, fs.readdirSync(outside)]).toEqual([true, []]);
   });
 
-  it('keeps the names of a file with 1 TiB of holes linked, with each kind of change', async () => {
+  furtherTest('keeps the names of a file with 1 TiB of holes linked, with each kind of change', async () => {
     const { host, pair } = await startWithFiles('truncate -s 1T m; echo rows >>m; mkdir d; ln m d/z');
     const list = "find . -type f -printf '%p %n %s %T@ ' -exec tail -c 5 {} ';' | sort";
     const stateOf = (top: string) => run('sh', '-ec', `cd ${top}; ${list}`);
