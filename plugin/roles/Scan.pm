@@ -67,12 +67,15 @@ sub walk {
             while (@pending < $max_files && defined(my $name = readdir $handle)) {
                 push @pending, "$path/$name" if $name ne '.' && $name ne '..';
             }
-        } elsif (-f _ && $path !~ $foreign) {
+        } elsif (-f _) {
             my $name = $path =~ s{.*/}{}sr;
-            $found = $path eq $top ? $name : substr $path, length($top) + 1 if $found eq '' && $name =~ $database;
+            if ($found eq '' && $name =~ $database && $path !~ $foreign) {
+                $found = $path eq $top ? $name : substr $path, length($top) + 1;
+            }
             # Compression and short holes save blocks too, but a restore may need these.
             my $unallocated = $size - $blocks * 512;
-            $hole_bytes += $unallocated if $path !~ $excluded && BackupFiles::has_long_holes($path, $size, $unallocated);
+            my $may_count = $unallocated > 0 && $path !~ $foreign && $path !~ $excluded;
+            $hole_bytes += $unallocated if $may_count && BackupFiles::has_long_holes($path, $size, $unallocated);
         }
         $files++ if $path ne $top;
     }
