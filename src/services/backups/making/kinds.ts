@@ -29,7 +29,7 @@ import {
   RunState,
 } from './run-state.js';
 import type { RunVolume } from './run-volumes.js';
-import { backUp, cleanUp, giveUpOpenUpload } from './run.js';
+import { backUp, cleanUp, giveUpOpenUploads } from './run.js';
 import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
 import { MANUAL_BACKUP, SCHEDULED_BACKUP } from '../runs.js';
 import { failureOf, withRetentionEnd } from '../summary.js';
@@ -294,7 +294,7 @@ async function acquireDailyPrune(ctx: Ctx, { state }: BackupDeps, repository: Re
 async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const run = new RunState(deps, running, 'manual');
   await cleanUp(ctx, run);
-  await giveUpOpenUpload(ctx, run);
+  await giveUpOpenUploads(ctx, run);
   const { failure } = running;
   if (failure === null) return;
   const volumes = running.volumes.filter((one) => run.isInRecordOf(one));

@@ -2,15 +2,15 @@
  * Remembers the uploads that this host has begun, until restic reports their result. An interrupted upload
  * may have saved a backup that lacks files, which the host then removes.
  *
- * INVARIANT: only this file names a backup for that removal, and only by a random tag. Any host can write
+ * INVARIANT: only such a file names a backup for that removal, and only by a random tag. Any host can write
  * the checkpoint of an operation, and can give a new operation the ID of an earlier one.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdir } from 'node:fs/promises';
+import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import type { HostPaths } from '../../../dataplane/host-paths.js';
-import { childOf, exists, removeDurably, syncPath } from '../../../lib/files.js';
+import { childOf, isUnfinished, removeDurably, syncPath, unlessMissing } from '../../../lib/files.js';
 import { Format } from '../../../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../../../lib/formats/json-file.js';
 
@@ -19,34 +19,55 @@ export const UPLOADS_DIRECTORY = 'uploads';
 
 export const uploadFormat = new Format('open upload', z.object({ upload: z.string().min(1) }));
 
-/** The upload of one operation, which runs one at a time. */
-export class OpenUpload {
-  readonly #file: string;
+/** The uploads of one operation. Each has a file, whose name begins with the operation's ID. */
+export class OpenUploads {
+  readonly #directory: string;
+  readonly #operation: string;
 
   constructor(paths: HostPaths, operation: string) {
-    this.#file = childOf(paths.view(path.join(paths.state, UPLOADS_DIRECTORY)), `${operation}.json`);
+    this.#directory = paths.view(path.join(paths.state, UPLOADS_DIRECTORY));
+    this.#operation = operation;
   }
 
   /** Returns the tag `upload` for a new backup, once it is on the disk. */
   async begin(): Promise<string> {
     const upload = randomBytes(8).toString('hex');
-    const made = await mkdir(path.dirname(this.#file), { recursive: true, mode: 0o700 });
+    const made = await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     if (made !== undefined) await syncPath(path.dirname(made));
-    await writeJsonFile(this.#file, uploadFormat, { upload });
+    await writeJsonFile(this.#fileOf(upload), uploadFormat, { upload });
     return upload;
   }
 
-  /**
-   * Returns the tag of the upload that has begun and not ended; null if there is none.
-   * @throws `internal` if the file is damaged
-   */
-  async find(): Promise<string | null> {
-    const damaged = `the file ${path.basename(this.#file)} in /var/lib/openebs/${UPLOADS_DIRECTORY} is damaged: repeat the backup`;
-    return (await readJsonFile(this.#file, uploadFormat, damaged))?.upload ?? null;
+  async end(upload: string): Promise<void> {
+    await removeDurably(this.#fileOf(upload));
   }
 
-  /** Does nothing if no upload is open. */
-  async end(): Promise<void> {
-    if (await exists(this.#file)) await removeDurably(this.#file);
+  /**
+   * Returns the tags of the uploads that have begun and not ended.
+   * @throws `internal` if a file is damaged
+   */
+  async list(): Promise<string[]> {
+    const uploads: string[] = [];
+    for (const file of await this.#files()) {
+      const damaged = `the file ${path.basename(file)} in /var/lib/openebs/${UPLOADS_DIRECTORY} is damaged: repeat the backup`;
+      const open = await readJsonFile(file, uploadFormat, damaged);
+      if (open) uploads.push(open.upload);
+    }
+    return uploads;
+  }
+
+  async endAll(): Promise<void> {
+    for (const file of await this.#files()) await removeDurably(file);
+  }
+
+  #fileOf(upload: string): string {
+    return childOf(this.#directory, `${this.#operation}.${upload}.json`);
+  }
+
+  async #files(): Promise<string[]> {
+    const names = (await unlessMissing(readdir(this.#directory))) ?? [];
+    return names
+      .filter((name) => name.startsWith(`${this.#operation}.`) && !isUnfinished(name))
+      .map((name) => path.join(this.#directory, name));
   }
 }

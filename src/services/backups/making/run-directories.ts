@@ -1,6 +1,7 @@
 /** Uploads the directories of a run, and stops the containers of a database meanwhile (directories.ts). */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
+import { settleAll } from '../../../lib/concurrently.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import { describePlace, isBackedUpInPlace, type Project } from '../../projects/front.js';
@@ -24,6 +25,13 @@ import { withContainerLock } from './container-lock.js';
 /** Returns null for a directory that needs no backup now. */
 export type PositionOf = (directory: string) => SeriesPosition | null;
 
+type InspectedProject = ReadProject & { readonly inspected: Project };
+
+interface GroupResult {
+  readonly backups: Backup[];
+  readonly failures: readonly string[];
+}
+
 const MIN_SHARING = 3;
 
 /** A directory that fails does not keep the others from their backups. */
@@ -39,9 +47,7 @@ export async function uploadDirectories(
   const currentHold = () => findHold(ctx, run.deps, read.description.name, due);
   const uploaded: Backup[] = [];
   const upload = async (places: readonly DirectoryPlace[]) => {
-    const small = places.filter((place) => mayShareSnapshot(inspected, place));
-    for (const group of groupsOf(places, small, MIN_SHARING))
-      uploaded.push(...(await uploadGroup(ctx, run, { ...read, inspected }, group, positionOf)));
+    uploaded.push(...(await uploadPlaces(ctx, run, { ...read, inspected }, places, positionOf)));
   };
   let { places: held } = await withContainerLock(ctx, run, currentHold);
   if (held.length > 0) {
@@ -61,22 +67,58 @@ export async function uploadDirectories(
   return uploaded;
 }
 
+/**
+ * Small places go beside the others, because most of their time is the start of restic. Large ones take turns,
+ * because they would compete for the disk. So do all under a limit of the rate, which holds for each restic.
+ */
+async function uploadPlaces(
+  ctx: Ctx,
+  run: RunState,
+  read: InspectedProject,
+  places: readonly DirectoryPlace[],
+  positionOf: PositionOf | undefined,
+): Promise<Backup[]> {
+  const small = places.filter((place) => mayShareSnapshot(read.inspected, place));
+  const groups = groupsOf(places, small, MIN_SHARING);
+  const { uploadLimit = 0 } = await run.deps.repositories.get(ctx, run.operation.parameters.repository);
+  const takesTurns = (group: readonly DirectoryPlace[]) =>
+    uploadLimit > 0 || !group.some((place) => small.includes(place));
+  const queues = Map.groupBy(groups, (group) => (takesTurns(group) ? null : group));
+  const results = new Map<readonly DirectoryPlace[], GroupResult>();
+  await settleAll(
+    Array.from(queues.values(), async (queue) => {
+      for (const group of queue) results.set(group, await uploadGroup(ctx, run, read, group, positionOf));
+    }),
+  );
+  const { backups, failures } = sumOf(groups.flatMap((group) => results.get(group) ?? []));
+  await run.addFailures(ctx, failures);
+  return backups;
+}
+
+function sumOf(results: readonly GroupResult[]): GroupResult {
+  return {
+    backups: results.flatMap(({ backups }) => backups),
+    failures: results.flatMap(({ failures }) => failures),
+  };
+}
+
 async function uploadGroup(
   ctx: Ctx,
   run: RunState,
-  read: ReadProject & { readonly inspected: Project },
+  read: InspectedProject,
   group: readonly DirectoryPlace[],
   positionOf: PositionOf | undefined,
-): Promise<Backup[]> {
+): Promise<GroupResult> {
   const { description, health, inspected: project } = read;
   const { id: source, lineage } = project.state;
   const what = few(group.map(describePlace));
   const onProgress = (doneBytes: number, totalBytes: number) => {
     if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
   };
+  const upload = await run.openUploads.begin();
   try {
     const repository = await run.repositoryForHostFiles(ctx);
-    const common = { lineage, source, run: run.id, kind: run.kind, upload: await run.openUpload.begin() };
+    const common = { lineage, source, run: run.id, kind: run.kind, upload };
     let ownPaths: Promise<string[]> | undefined;
     const findOwnPaths = () => (ownPaths ??= ownPathsOf(ctx, run.deps, repository));
     const places = description.places ?? [];
@@ -95,20 +137,18 @@ async function uploadGroup(
       });
     });
     const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress);
-    await run.openUpload.end();
+    await run.openUploads.end(upload);
     await failPoint('after directory upload');
-    return backups;
+    return { backups, failures: [] };
   } catch (reason) {
     ctx.signal.throwIfAborted();
     if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
-    await run.openUpload.end();
-    if (group.length === 1 || !mayBeCausedByPlace(reason)) {
-      await run.addFailures(ctx, [`not ${what}: ${AppError.from(reason).message}`]);
-      return [];
-    }
-    const backups: Backup[] = [];
-    for (const place of group) backups.push(...(await uploadGroup(ctx, run, read, [place], positionOf)));
-    return backups;
+    await run.openUploads.end(upload);
+    if (group.length === 1 || !mayBeCausedByPlace(reason))
+      return { backups: [], failures: [`not ${what}: ${AppError.from(reason).message}`] };
+    const results: GroupResult[] = [];
+    for (const place of group) results.push(await uploadGroup(ctx, run, read, [place], positionOf));
+    return sumOf(results);
   }
 }
 

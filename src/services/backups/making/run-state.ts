@@ -10,7 +10,7 @@ import { changeResult, type RepositoryResult } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';
 import { senderOf } from './due.js';
 import { usingHostShape } from './labeled-containers.js';
-import { OpenUpload } from './open-uploads.js';
+import { OpenUploads } from './open-uploads.js';
 
 export const backupParameters = z.object({
   /** Name of the repository. */
@@ -66,13 +66,13 @@ export class RunState {
   readonly deps: BackupDeps;
   readonly operation: RunningBackup;
   readonly kind: BackupIdentity['kind'];
-  readonly openUpload: OpenUpload;
+  readonly openUploads: OpenUploads;
 
   constructor(deps: BackupDeps, operation: RunningBackup, kind: BackupIdentity['kind']) {
     this.deps = deps;
     this.operation = operation;
     this.kind = kind;
-    this.openUpload = new OpenUpload(deps.paths, operation.id);
+    this.openUploads = new OpenUploads(deps.paths, operation.id);
   }
 
   /** The tag `run` of the newest run. Each has its own, so that a restore never mixes two points in time. */

@@ -133,8 +133,8 @@ async function uploadGroup(ctx: Ctx, run: RunState, group: readonly Copy[]): Pro
   const onProgress = (doneBytes: number, totalBytes: number) => {
     if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
   };
+  const upload = await run.openUploads.begin();
   try {
-    const upload = await run.openUpload.begin();
     const described = await Promise.all(group.map((copy) => describeCopy(ctx, run, copy, upload)));
     const [only] = described;
     const backups =
@@ -147,13 +147,13 @@ async function uploadGroup(ctx: Ctx, run: RunState, group: readonly Copy[]): Pro
             described.map(({ docker, identity, key }) => ({ ...key, docker, identity })),
             onProgress,
           );
-    await run.openUpload.end();
+    await run.openUploads.end(upload);
     await failPoint('after volume upload');
     return backups;
   } catch (reason) {
     // If the snapshot was lost, the abort reason is the better error.
     ctx.signal.throwIfAborted();
-    if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await run.openUpload.end();
+    if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await run.openUploads.end(upload);
     if (group.length === 1 || !mayBeCausedByPlace(reason)) throw reason;
     const backups: Backup[] = [];
     for (const copy of group) backups.push(...(await uploadGroup(ctx, run, [copy])));

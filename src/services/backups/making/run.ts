@@ -51,7 +51,7 @@ export async function backUp(ctx: Ctx, run: RunState, choose: () => Promise<RunC
   await cleanUp(ctx, run);
   await run.save(ctx, { runs: run.saved.runs + 1, failures: [] });
   try {
-    await invalidateOpenUpload(ctx, run);
+    await invalidateOpenUploads(ctx, run);
     const choice = await choose();
     if (choice.volumes.length > 0 || choice.isProjectDue) await uploadAll(ctx, run, choice);
   } catch (cause) {
@@ -68,32 +68,34 @@ export async function cleanUp(ctx: Ctx, run: RunState): Promise<void> {
 }
 
 /** For the end of the operation, which an unreachable repository must not prevent. */
-export async function giveUpOpenUpload(ctx: Ctx, run: RunState): Promise<void> {
+export async function giveUpOpenUploads(ctx: Ctx, run: RunState): Promise<void> {
   try {
-    await invalidateOpenUpload(ctx, run);
+    await invalidateOpenUploads(ctx, run);
   } catch (reason) {
     ctx.signal.throwIfAborted();
     await run.note(ctx, [
       `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
     ]);
-    await run.openUpload.end();
+    await run.openUploads.endAll();
   }
 }
 
-/** Invalidates the backup that an interrupted upload may have saved, so that no restore uses it. */
-async function invalidateOpenUpload(ctx: Ctx, run: RunState): Promise<void> {
-  const upload = await run.openUpload.find();
-  if (upload === null) return;
+/** Invalidates the backups that interrupted uploads may have saved, so that no restore uses them. */
+async function invalidateOpenUploads(ctx: Ctx, run: RunState): Promise<void> {
+  const uploads = await run.openUploads.list();
+  if (uploads.length === 0) return;
   const { repositories, restic } = run.deps;
   const repository = await repositories.get(ctx, run.operation.parameters.repository);
-  const saved = (await restic.list(ctx, repository)).find((backup) => backup.upload === upload);
-  if (saved && !(await restic.invalidate(ctx, repository, saved.id))) {
+  const backups = await restic.list(ctx, repository);
+  for (const upload of uploads) {
+    const saved = backups.find((backup) => backup.upload === upload);
+    if (!saved || (await restic.invalidate(ctx, repository, saved.id))) continue;
     ctx.signal.throwIfAborted();
     await run.note(ctx, [
       `backup ${saved.id.slice(0, 8)} was interrupted, and may lack files: do not restore it`,
     ]);
   }
-  await run.openUpload.end();
+  await run.openUploads.endAll();
 }
 
 async function uploadAll(ctx: Ctx, run: RunState, choice: RunChoice): Promise<void> {

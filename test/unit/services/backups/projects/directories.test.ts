@@ -1,7 +1,9 @@
 /** The directories of a project in its backups. Host one has the project `shop`, with the volume `db`. */
+import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
+import { AppError } from '../../../../../src/errors.js';
 import { identityOf, resticHostOf, tagsOf } from '../../../../../src/services/backups/format.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
@@ -704,4 +706,51 @@ furtherTest('restores the files of all of 40 directories that were emptied at on
   expect(restoreOf(cluster).times.filter((time) => time === '01T01')).toHaveLength(40);
   const { backup: files } = cluster.restic.stored.at(-1)!;
   expect(identityOf('project-shop', tagsOf(files))?.moreEmptied).toEqual(files.moreEmptied);
+});
+
+/** Returns the directories that restic has read at the same time, when most were. */
+async function mostAtOnce(cluster: BackupCluster): Promise<string[]> {
+  const backUp = cluster.restic.backup.bind(cluster.restic);
+  const running = new Set<string>();
+  let most: string[] = [];
+  vi.spyOn(cluster.restic, 'backup').mockImplementation(async (caller, repository, request) => {
+    const source = request.live?.mount.source ?? 'other';
+    running.add(source);
+    if (running.size > most.length) most = [...running].toSorted();
+    await setTimeout(300);
+    running.delete(source);
+    return backUp(caller, repository, request);
+  });
+  await cluster.backUp('shop', { type: 'project' });
+  return most;
+}
+
+it('uploads a small directory beside the large ones, which take turns', async () => {
+  const cluster = await start({});
+  cluster.binds.push('/srv/shop/films', '/srv/shop/a');
+  for (const large of [LIBRARY, '/srv/shop/films']) cluster.scans.set(large, { bytes: 2 ** 30 });
+  expect(await mostAtOnce(cluster)).toEqual(['/srv/shop/a', expect.stringMatching(/films|library/)]);
+});
+
+it('uploads one directory at a time to a repository with a limit', async () => {
+  const cluster = await start({});
+  cluster.binds.push('/srv/shop/a');
+  cluster.repositories[0] = fakeRepository('main', { uploadLimit: 2 ** 20 });
+  expect(await mostAtOnce(cluster)).toHaveLength(1);
+});
+
+it('removes the backups of all uploads that were interrupted together', async () => {
+  const cluster = await start({});
+  cluster.binds.push('/srv/shop/a');
+  const backUp = cluster.restic.backup.bind(cluster.restic);
+  let saved = 0;
+  vi.spyOn(cluster.restic, 'backup').mockImplementation(async (caller, repository, request) => {
+    const backup = await backUp(caller, repository, request);
+    if (request.live === undefined) return backup;
+    saved += 1;
+    throw new AppError('canceled', 'another host has canceled it');
+  });
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('canceled');
+  expect(saved).toBe(2);
+  expect(daysOf(cluster, 'directory')).toEqual([]);
 });
