@@ -68,8 +68,8 @@ export async function uploadDirectories(
 }
 
 /**
- * Small places go beside the others, because most of their time is the start of restic. Large ones take turns,
- * because they would compete for the disk. So do all under a limit of the rate, which holds for each restic.
+ * Small places go beside the others, because most of their time is the start of restic. Large ones take
+ * turns, or they would compete for the disk. So do all under a limit of the rate, which each restic gets.
  */
 async function uploadPlaces(
   ctx: Ctx,

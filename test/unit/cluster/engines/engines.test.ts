@@ -372,15 +372,14 @@ describe('a client gets an answer with the cause and the remedy', () => {
     ['has just been switched off', 0, deadPort],
     ['hangs, and has no heartbeat', 1, () => listen(() => undefined)],
     ['hangs, and etcd has not answered yet', null, () => listen(() => undefined)],
-  ])('if the host %s, within the 2 s that `docker` waits for it', async (_name, ms, start) => {
+  ])('if the host %s, after one wait that is shorter than the 2 s of `docker`', async (_name, ms, start) => {
     unavailableMs = ms;
     peers = [peer('n2', 'two', await start())];
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });
-    const before = performance.now();
-    // These are the requests of `docker ps` (20.10 and 28.2).
-    for (const method of ['HEAD', 'GET', 'HEAD', 'GET']) await ask({ agent, method, path: '/_ping' });
+    // These are the requests of `docker ps` (20.10 and 28.2). Each new connection would wait again.
+    for (const method of ['HEAD', 'GET', 'HEAD', 'GET'])
+      expect((await ask({ agent, method, path: '/_ping' })).connection).toBe('keep-alive');
     const { status, message, connection } = await ask({ agent });
-    expect(performance.now() - before).toBeLessThan(2000);
     expect(status).toBe(503);
     expect(message).toMatch(/cannot reach host two at 127.0.0.1:\d+ \(no answer within 1.5 s\): check/);
     // The next request may reach the host.
