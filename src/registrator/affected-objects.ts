@@ -55,15 +55,15 @@ function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
 }
 
 /**
- * True if the inspection can be delayed. These events happen while a container waits for its volumes, and an
- * inspection would slow that down.
+ * True if the inspection can be delayed. These events happen while a container waits for its volumes, or a
+ * command for a job, and an inspection would slow that down.
  */
 export function canWait(event: DockerEvent, { kind }: Affected): boolean {
   if (event.type === 'volume') return kind === 'volume' && event.action === 'mount';
-  // The event for the start of the container follows.
-  if (event.type === 'network') return event.action === 'connect' && event.attributes['name'] === 'host';
-  const isStarting = ['create', 'start'].includes(event.action);
-  return isStarting && roleInEvent(event.attributes) === 'initiator';
+  // These networks give no address, and the container has an event of its own for its start and its end.
+  if (event.type === 'network') return ['host', 'none'].includes(event.attributes['name'] ?? '');
+  const role = roleInEvent(event.attributes);
+  return role === 'job' || (role === 'initiator' && ['create', 'start'].includes(event.action));
 }
 
 function namesOneObject(event: DockerEvent, kind: ObjectKind): boolean {

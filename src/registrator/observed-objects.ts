@@ -55,7 +55,7 @@ const objectDefaults = {
    * time have no effect.
    */
   debounceMs: 50,
-  /** The same for hints that come while a container waits for its volumes (`canWait`). */
+  /** The same for hints that come while somebody waits for the plugin (`canWait`). */
   lateDebounceMs: 2000,
   /** Maximum number of parallel queries. */
   concurrency: 8,

@@ -141,6 +141,21 @@ describe('the observed objects of an engine', () => {
     await expect.poll(() => inspections).toEqual(['container user', 'container initiator']);
   });
 
+  it('are inspected later if they are jobs of the plugin, unlike others without a network', async () => {
+    await observed.close();
+    start(600_000);
+    await begin();
+    const lifeOf = (id: string, attributes: object) => [
+      event('container', 'create', id, attributes),
+      event('network', 'connect', 'n', { name: 'none', container: id }),
+      event('container', 'start', id, attributes),
+      event('network', 'disconnect', 'n', { name: 'none', container: id }),
+      event('container', 'die', id, attributes),
+    ];
+    emit(...lifeOf('job', ownAttributes('job')), ...lifeOf('user', {}));
+    await expect.poll(() => inspections).toEqual(['container user']);
+  });
+
   it('are reported when they are created, changed and removed, with one inspection for events that arrive together', async () => {
     await begin();
     engine.set('container a', { Id: 'a', State: 1 });
