@@ -86,8 +86,9 @@ async function follow(
   const printBytes = progressPrinter(context);
   const operation = await waitFor(context, {
     timeoutMs,
+    isLongPoll: true,
     async poll(limitMs) {
-      const { operations } = await context.admin.get('/v1/operations', { id }, limitMs);
+      const { operations } = await context.admin.get('/v1/operations', { id, wait: 'end' }, limitMs);
       const seen = operations.find((one) => one.id === id);
       if (seen) printBytes(seen);
       if (seen) onSeen?.(seen);

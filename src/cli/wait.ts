@@ -7,6 +7,8 @@ import { type CommandContext, exitCodes, Failure, printProgress } from './comman
 export interface Wait<Seen> {
   readonly timeoutMs: number;
   poll(timeoutMs: number): Promise<Seen>;
+  /** The plugin itself waits for the change before it answers, so its time counts as the pause. */
+  readonly isLongPoll?: boolean;
   /** Describes for the user what is in progress, never as an error; null if everything is done. */
   missing(seen: Seen): string | null;
   /**
@@ -60,7 +62,7 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
     const now = wait.progress?.(seen instanceof Failure ? null : seen);
     if (now !== progress) [progress, endMs] = [now, performance.now() + wait.timeoutMs];
     if (performance.now() + POLL_MS > endMs) throw timedOut(wait, seen, status);
-    await delay(POLL_MS);
+    await delay(wait.isLongPoll ? Math.max(0, POLL_MS - answerMs) : POLL_MS);
   }
 }
 

@@ -1,6 +1,6 @@
 /** The routes that list and cancel operations. */
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
+import { type Ctx, withDeadline } from '../../context.js';
 import type { Operations } from '../../operations/operations.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { OperationMessage, OperationsMessage } from '../messages.js';
@@ -9,16 +9,21 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 
 /** Keeps `operation ls`, `status` and the dashboard short on a cluster with many schedules. */
 const LISTED_RESULTS = 50;
+/** How long a request waits for the end of an operation. Its caller shows the progress in between. */
+const WAIT_MS = 500;
 
 export function operationRoutes(ctx: Ctx, operations: Operations, records: VolumeRecords) {
+  const find = (id: string, wait: 'end' | undefined) => {
+    const findNow = () => operations.find(ctx, id);
+    return wait ? operations.awaitEnd(withDeadline(ctx, WAIT_MS), id).catch(findNow) : findNow();
+  };
   return [
     get('/v1/operations', {
       isReadOnly: true,
       // With an ID, it also finds a result that is too old to be listed.
-      input: z.strictObject({ id: z.string().optional() }),
-      async handle({ id }): Promise<OperationsMessage> {
-        const found =
-          id === undefined ? await operations.list(ctx, LISTED_RESULTS) : [await operations.find(ctx, id)];
+      input: z.strictObject({ id: z.string().optional(), wait: z.literal('end').optional() }),
+      async handle({ id, wait }): Promise<OperationsMessage> {
+        const found = id === undefined ? await operations.list(ctx, LISTED_RESULTS) : [await find(id, wait)];
         return { operations: found.filter((one) => one !== null).map((one) => messageOf(one, records)) };
       },
     }),
