@@ -68,8 +68,8 @@ export async function uploadDirectories(
 }
 
 /**
- * Small places go beside the others, because most of their time is the start of restic. Large ones take
- * turns, or they would compete for the disk. So do all under a limit of the rate, which each restic gets.
+ * Small places go beside the others, because most of their time is the start of restic. Large ones are
+ * queued, or they would compete for the disk. So are all under a limit of the rate, which each restic gets.
  */
 async function uploadPlaces(
   ctx: Ctx,
@@ -81,9 +81,9 @@ async function uploadPlaces(
   const small = places.filter((place) => mayShareSnapshot(read.inspected, place));
   const groups = groupsOf(places, small, MIN_SHARING);
   const { uploadLimit = 0 } = await run.deps.repositories.get(ctx, run.operation.parameters.repository);
-  const takesTurns = (group: readonly DirectoryPlace[]) =>
+  const isQueued = (group: readonly DirectoryPlace[]) =>
     uploadLimit > 0 || !group.some((place) => small.includes(place));
-  const queues = Map.groupBy(groups, (group) => (takesTurns(group) ? null : group));
+  const queues = Map.groupBy(groups, (group) => (isQueued(group) ? null : group));
   const results = new Map<readonly DirectoryPlace[], GroupResult>();
   await settleAll(
     Array.from(queues.values(), async (queue) => {

@@ -725,7 +725,7 @@ async function mostAtOnce(cluster: BackupCluster): Promise<string[]> {
   return most;
 }
 
-it('uploads a small directory beside the large ones, which take turns', async () => {
+it('uploads a small directory beside the large ones, which are queued', async () => {
   const cluster = await start({});
   cluster.binds.push('/srv/shop/films', '/srv/shop/a');
   for (const large of [LIBRARY, '/srv/shop/films']) cluster.scans.set(large, { bytes: 2 ** 30 });
