@@ -61,7 +61,9 @@ import { MEMORY_DIRECTORY } from '../support/memory-directory.js';
 import { stub } from '../support/stub.js';
 
 const log = createLog('silent');
-export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
+/** It keeps no listeners, which would keep each plugin of a worker's earlier tests in memory. */
+const neverAborted = Object.assign(new AbortController().signal, { addEventListener: () => undefined });
+export const ctx: Ctx = { log, signal: neverAborted, requestId: 'test' };
 
 export interface VolumeProcess {
   readonly service: LocalVolumeService;

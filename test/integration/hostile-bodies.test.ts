@@ -16,6 +16,7 @@ import { parseOptions } from '../../src/config/volume-options/options.js';
 import { parseVolumeName } from '../../src/volumes/records/volume.js';
 import type { VolumeService, VolumeView } from '../../src/volumes/requests/volume-service.js';
 import { runsOf } from '../support/exhaustive.js';
+import { anyText } from '../support/any-text.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
 /** The names of the created volumes. */
@@ -106,7 +107,7 @@ const odd = fc.oneof(
     'x'.repeat(300),
     '\u202e',
   ),
-  fc.string({ unit: 'binary', maxLength: 12 }),
+  anyText(12),
 );
 const options = fc.oneof(
   fc.dictionary(

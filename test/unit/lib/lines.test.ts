@@ -2,6 +2,7 @@ import { Readable } from 'node:stream';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { linesOf } from '../../../src/lib/lines.js';
+import { anyText } from '../../support/any-text.js';
 
 async function split(chunks: Buffer[], maxChars = 1_000_000) {
   const lines: (string | null)[] = [];
@@ -15,7 +16,7 @@ function cutAt(bytes: Buffer, places: number[]): Buffer[] {
 }
 
 test('reads whole lines wherever the chunks end, also inside a character', async () => {
-  const line = fc.string({ unit: 'binary' }).map((text) => JSON.stringify({ text }));
+  const line = anyText().map((text) => JSON.stringify({ text }));
   await fc.assert(
     fc.asyncProperty(fc.array(line), fc.array(fc.nat(100_000)), async (lines, places) => {
       const bytes = Buffer.from(lines.map((text) => `${text}\n`).join(''));

@@ -31,6 +31,7 @@ import {
 } from '../../../src/volumes/records/volume.js';
 import { fileSystems } from '../../../src/config/values.js';
 import { runsOf } from '../../support/exhaustive.js';
+import { anyText } from '../../support/any-text.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
 const paths = createHostPaths('/host', '/mnt/openebs');
@@ -537,7 +538,7 @@ describe('a spec of a role', () => {
 describe('text from outside', () => {
   it('is one line without control characters when it is quoted', () => {
     fc.assert(
-      fc.property(fc.oneof(hostile, fc.string({ unit: 'binary' })), (text) => {
+      fc.property(fc.oneof(hostile, anyText()), (text) => {
         expect(quote(text)).toMatch(/^"[^\p{C}\p{Zl}\p{Zp}]*"(\.\.\. \(\d+ characters\))?$/u);
       }),
       { numRuns: runsOf(5000) },

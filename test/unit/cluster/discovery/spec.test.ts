@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { formatAddress, readAddress } from '../../../../src/cluster/discovery/discovery.js';
 import { discoveryKinds, parseDiscovery } from '../../../../src/cluster/discovery/spec.js';
 import { AppError } from '../../../../src/errors.js';
+import { anyText } from '../../../support/any-text.js';
 
 describe('the specification of a discovery', () => {
   it.each([
@@ -106,7 +107,7 @@ describe('the specification of a discovery', () => {
         '\0',
         '224',
       ),
-      fc.string({ unit: 'binary' }),
+      anyText(),
       fc.ipV4(),
       fc.ipV6(),
       fc.domain(),

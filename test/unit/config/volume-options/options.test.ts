@@ -13,6 +13,7 @@ import {
 import { option } from '../../../../src/config/volume-options/volume-option.js';
 import { fileSystems } from '../../../../src/config/values.js';
 import { runsOf } from '../../../support/exhaustive.js';
+import { anyText } from '../../../support/any-text.js';
 
 const gib = 1024 ** 3;
 const defaults: OptionDefaults = { sizeBytes: 10 * gib, fs: 'ext4', pool: 'default' };
@@ -274,7 +275,7 @@ describe('parseOptions', () => {
       'x',
       '__proto__',
     );
-    const value = fc.oneof(fc.string({ unit: 'binary' }), fc.constantFrom('xfs', '1G', '0755', '5'));
+    const value = fc.oneof(anyText(), fc.constantFrom('xfs', '1G', '0755', '5'));
     fc.assert(
       fc.property(fc.dictionary(key, value), (options) => {
         try {

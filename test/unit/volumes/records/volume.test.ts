@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { parseVolumeName } from '../../../../src/volumes/records/volume.js';
+import { anyText } from '../../../support/any-text.js';
 
 describe('parseVolumeName', () => {
   it.each(['db', 'DB', '0a', 'a.b_c-d', 'f'.repeat(64), 'x'.repeat(255)])('accepts %.20s', (name) => {
@@ -38,7 +39,7 @@ describe('parseVolumeName', () => {
 
   it('accepts no name that could leave a directory', () => {
     fc.assert(
-      fc.property(fc.string({ unit: 'binary' }), (name) => {
+      fc.property(anyText(), (name) => {
         try {
           expect(parseVolumeName(name)).toMatch(/^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/);
         } catch (reason) {
