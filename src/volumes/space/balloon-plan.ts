@@ -63,15 +63,17 @@ export const DRIFT = 0.05;
 
 /**
  * Returns the free space above which volumes need not share it, however much they promise in total. Nothing
- * fills that much space within the seconds that a killed plugin needs to restart. For a growing pool, this is
- * the space in its image: it may leave most of it on the disk below, from which no volume can take by itself.
+ * fills 8 GiB within the seconds that a killed plugin needs to restart. A small disk keeps less, because
+ * volumes that share look full in `df`. For a growing pool, this is the space in its image: it may leave most
+ * of it on the disk below, from which no volume can take by itself.
  */
 export function enoughFreeBytes({
   sizeBytes,
   growthBytes = 0,
 }: Pick<PoolDisk, 'sizeBytes' | 'growthBytes'>): number {
   const inTotal = Math.min(64 * GIB, sizeBytes * 0.1);
-  return growthBytes > 0 ? Math.max(MIN_READY_BYTES, inTotal - growthBytes) : Math.max(8 * GIB, inTotal);
+  if (growthBytes > 0) return Math.max(MIN_READY_BYTES, inTotal - growthBytes);
+  return Math.max(MIN_READY_BYTES, Math.min(8 * GIB, sizeBytes * 0.2), inTotal);
 }
 
 export function runsLow(disk: Disk): boolean {

@@ -59,6 +59,17 @@ describe('the balloon files that limit the free space of the volumes on a disk',
     expect(planBalloons({ ...large, freeBytes: 20 * GIB }, [volume, volume])).not.toEqual([0, 0]);
   });
 
+  it.each([
+    [12, 4],
+    [20, 7],
+    [40, 9],
+  ])('let ten volumes look about as full as their disk of %i GiB with %i GiB free', (size, free) => {
+    const volume = { free: Math.max(16, size) * GIB, balloon: 0, pending: 0, growth: Infinity };
+    const volumes = Array.from({ length: 10 }, () => volume);
+    for (const balloon of planBalloons({ sizeBytes: size * GIB, freeBytes: free * GIB }, volumes))
+      expect(balloon / volume.free).toBeLessThan(0.85);
+  });
+
   it('leave a large volume the space that small ones cannot use', () => {
     const small = { free: GIB, balloon: 0, pending: 0, growth: GIB };
     const on = { sizeBytes: 100 * GIB, freeBytes: 7 * GIB };

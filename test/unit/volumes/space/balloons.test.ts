@@ -116,7 +116,8 @@ function disk(): PoolDisk {
   const used = [...volumes.values()].reduce((sum, volume) => sum + allocatedBy(volume), otherData);
   const free = 20 * GIB - used - trashBytes();
   const freeBytes = Math.max(0, free - keptForRoot - claimed);
-  return { id: 'disk', sizeBytes: 20 * GIB, freeBytes, rootFreeBytes: free };
+  // Its other half is full, so it runs low below 8 GiB.
+  return { id: 'disk', sizeBytes: 40 * GIB, freeBytes, rootFreeBytes: free };
 }
 
 /** The node `host` stores all volumes, on a disk of 20 GiB. */
