@@ -276,10 +276,13 @@ export class OwnContainers {
    */
   async #create(options: CreateOptions, signal: AbortSignal): Promise<Docker.ContainerInspectInfo | null> {
     const { name } = options;
+    // With the mode `none` alone, the engine still sets up a sandbox, which is a third of a short job's time.
+    const NetworkDisabled = options.HostConfig?.NetworkMode === 'none';
     for (;;) {
       const creation = this.#creating.run(name, signal, () => {
         const abortSignal = AbortSignal.timeout(CREATE_TIMEOUT_MS);
-        return unlessAborted(this.#docker.createContainer({ ...options, abortSignal }), abortSignal);
+        const created = this.#docker.createContainer({ ...options, NetworkDisabled, abortSignal });
+        return unlessAborted(created, abortSignal);
       });
       try {
         await unlessAborted(creation, signal);
