@@ -1,7 +1,6 @@
 /** Uploads the directories of a run, and stops the containers of a database meanwhile (directories.ts). */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
-import { settleAll } from '../../../lib/concurrently.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import { describePlace, isBackedUpInPlace, type Project } from '../../projects/front.js';
@@ -26,6 +25,17 @@ import { withContainerLock } from './container-lock.js';
 export type PositionOf = (directory: string) => SeriesPosition | null;
 
 type InspectedProject = ReadProject & { readonly inspected: Project };
+
+/** The places of one snapshot. */
+type Group = readonly DirectoryPlace[];
+
+/** What the uploads of some places have in common. */
+interface Uploads {
+  readonly read: InspectedProject;
+  readonly positionOf: PositionOf | undefined;
+  /** The bytes of those that run now. The largest one shows its progress. */
+  readonly totals: Map<Group, number>;
+}
 
 interface GroupResult {
   readonly backups: Backup[];
@@ -67,10 +77,6 @@ export async function uploadDirectories(
   return uploaded;
 }
 
-/**
- * Small places go beside the others, because most of their time is the start of restic. Large ones are
- * queued, or they would compete for the disk. So are all under a limit of the rate, which each restic gets.
- */
 async function uploadPlaces(
   ctx: Ctx,
   run: RunState,
@@ -80,19 +86,39 @@ async function uploadPlaces(
 ): Promise<Backup[]> {
   const small = places.filter((place) => mayShareSnapshot(read.inspected, place));
   const groups = groupsOf(places, small, MIN_SHARING);
-  const { uploadLimit = 0 } = await run.deps.repositories.get(ctx, run.operation.parameters.repository);
-  const isQueued = (group: readonly DirectoryPlace[]) =>
-    uploadLimit > 0 || !group.some((place) => small.includes(place));
-  const queues = Map.groupBy(groups, (group) => (isQueued(group) ? null : group));
-  const results = new Map<readonly DirectoryPlace[], GroupResult>();
-  await settleAll(
-    Array.from(queues.values(), async (queue) => {
-      for (const group of queue) results.set(group, await uploadGroup(ctx, run, read, group, positionOf));
-    }),
-  );
+  const queues = (await mayUploadTogether(ctx, run)) ? queuesOf(groups, small) : [groups];
+  const uploads: Uploads = { read, positionOf, totals: new Map() };
+  const results = new Map<Group, GroupResult>();
+  const failed = new AbortController();
+  const untilFailure = { ...ctx, signal: AbortSignal.any([ctx.signal, failed.signal]) };
+  const uploadQueue = async (queue: readonly Group[]) => {
+    try {
+      for (const group of queue) results.set(group, await uploadGroup(untilFailure, run, uploads, group));
+    } catch (reason) {
+      // The run starts over, so no database must stay stopped for the other uploads.
+      failed.abort(reason);
+    }
+  };
+  await Promise.all(queues.map(uploadQueue));
+  failed.signal.throwIfAborted();
   const { backups, failures } = sumOf(groups.flatMap((group) => results.get(group) ?? []));
   await run.addFailures(ctx, failures);
   return backups;
+}
+
+/** Each restic gets the whole limit of the rate. And an earlier attempt may have run out of memory. */
+async function mayUploadTogether(ctx: Ctx, { deps, operation, saved }: RunState): Promise<boolean> {
+  const { uploadLimit = 0 } = await deps.repositories.get(ctx, operation.parameters.repository);
+  return uploadLimit === 0 && saved.runs === 1;
+}
+
+/**
+ * Each small group gets a queue, because most of its time is the start of restic. The large ones share one,
+ * or they would compete for the disk.
+ */
+function queuesOf(groups: readonly Group[], small: readonly DirectoryPlace[]): Group[][] {
+  const isSmall = (group: Group) => group.some((place) => small.includes(place));
+  return [...groups.filter(isSmall).map((group) => [group]), groups.filter((group) => !isSmall(group))];
 }
 
 function sumOf(results: readonly GroupResult[]): GroupResult {
@@ -102,22 +128,20 @@ function sumOf(results: readonly GroupResult[]): GroupResult {
   };
 }
 
-async function uploadGroup(
-  ctx: Ctx,
-  run: RunState,
-  read: InspectedProject,
-  group: readonly DirectoryPlace[],
-  positionOf: PositionOf | undefined,
-): Promise<GroupResult> {
+async function uploadGroup(ctx: Ctx, run: RunState, uploads: Uploads, group: Group): Promise<GroupResult> {
+  const { positionOf, read, totals } = uploads;
   const { description, health, inspected: project } = read;
   const { id: source, lineage } = project.state;
   const what = few(group.map(describePlace));
   const onProgress = (doneBytes: number, totalBytes: number) => {
-    if (totalBytes > 0) run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
+    totals.set(group, totalBytes);
+    if (totalBytes > 0 && totalBytes === Math.max(...totals.values()))
+      run.operation.reportProgress(doneBytes, totalBytes, `uploading ${what}`);
   };
-  const upload = await run.openUploads.begin();
+  let upload: string | undefined;
   try {
     const repository = await run.repositoryForHostFiles(ctx);
+    upload = await run.openUploads.begin();
     const common = { lineage, source, run: run.id, kind: run.kind, upload };
     let ownPaths: Promise<string[]> | undefined;
     const findOwnPaths = () => (ownPaths ??= ownPathsOf(ctx, run.deps, repository));
@@ -136,18 +160,20 @@ async function uploadGroup(
         findOwnPaths,
       });
     });
-    const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress);
+    const backups = await saveGroup(ctx, run.deps.restic, repository, openers, onProgress).finally(() =>
+      totals.delete(group),
+    );
     await run.openUploads.end(upload);
     await failPoint('after directory upload');
     return { backups, failures: [] };
   } catch (reason) {
     ctx.signal.throwIfAborted();
     if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
-    await run.openUploads.end(upload);
+    if (upload !== undefined) await run.openUploads.end(upload);
     if (group.length === 1 || !mayBeCausedByPlace(reason))
       return { backups: [], failures: [`not ${what}: ${AppError.from(reason).message}`] };
     const results: GroupResult[] = [];
-    for (const place of group) results.push(await uploadGroup(ctx, run, read, [place], positionOf));
+    for (const place of group) results.push(await uploadGroup(ctx, run, uploads, [place]));
     return sumOf(results);
   }
 }

@@ -1,4 +1,5 @@
 /** The directories of a project in its backups. Host one has the project `shop`, with the volume `db`. */
+import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
@@ -650,7 +651,8 @@ furtherTest('counts no holes for a directory in a place below it that the user h
 it('saves small directories with one start of restic, and removes them only together', async () => {
   const cluster = await startWithSettings();
   await checkOn(cluster, '2026-03-01');
-  expect(cluster.restic.calls.slice(0, 5)).toEqual(['list', 'backup', 'backupTogether', 'backup', 'backup']);
+  const calls = cluster.restic.calls.slice(0, 5);
+  expect(calls.toSorted()).toEqual(['backup', 'backup', 'backup', 'backupTogether', 'list']);
   await checkOn(cluster, '2026-03-02');
   expect(daysOfSettings(cluster)).toBe('a02 b02 c02');
   cluster.restic.directories.set('/srv/shop/b', {});
@@ -748,9 +750,31 @@ it('removes the backups of all uploads that were interrupted together', async ()
     const backup = await backUp(caller, repository, request);
     if (request.live === undefined) return backup;
     saved += 1;
+    await eventually(() => {
+      expect(saved).toBe(2);
+    });
     throw new AppError('canceled', 'another host has canceled it');
   });
   await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('canceled');
   expect(saved).toBe(2);
   expect(daysOf(cluster, 'directory')).toEqual([]);
+});
+
+it('ends the other uploads when one is killed, and tries again with one at a time', async () => {
+  const cluster = await start({});
+  cluster.binds.push('/srv/shop/a');
+  const backUp = cluster.restic.backup.bind(cluster.restic);
+  const steps: string[] = [];
+  vi.spyOn(cluster.restic, 'backup').mockImplementation(async (caller, repository, request) => {
+    if (request.live === undefined) return backUp(caller, repository, request);
+    const count = steps.push('begins');
+    if (count === 1) await once(caller.signal, 'abort');
+    await setTimeout(50);
+    steps.push('ends');
+    if (count <= 2) throw new AppError('unavailable', 'the container was stopped or killed');
+    return backUp(caller, repository, request);
+  });
+  await cluster.backUp('shop', { type: 'project' });
+  expect(steps.join(' ')).toBe('begins begins ends ends begins ends begins ends');
+  expect(daysOf(cluster, 'directory')).toHaveLength(2);
 });
