@@ -10,7 +10,7 @@ const COSTS = {
 };
 
 export const COST_IN_IMAGE =
-  "a database's commit needs 2 flushes of the disk instead of 1, and up to 4 after a snapshot. One that appends needs 5 instead of 2. " +
+  "a database's commit needs 2 flushes of the disk instead of 1, and up to 4 after a snapshot. One that appends needs 7 instead of 2. " +
   'Expect 50 to 65 % of the present transactions, and less on a disk with slow flushes';
 
 /** Returns the sentence for data that comes from a plain directory into this pool. */
