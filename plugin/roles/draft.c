@@ -1,5 +1,5 @@
 /*
- * A part of openebs-mounter (see draft.h). XFS locks a file while it shares its blocks, and needs 10 to 20 µs for each extent. A database
+ * A part of openebs-mounter (see draft.h). XFS locks a file while it shares its blocks, and that takes longer with each extent. A database
  * splits its file into many: each write to a shared block makes one or two more.
  *
  * XFS never overwrites a block that two files share. So where both have the same block at the same offset, they have the same content.

@@ -16,7 +16,7 @@
  *                                                              openebs-mounter confine ... (see confine.c)
  *                                                              openebs-mounter idle (see src/operations/suspension/pins.ts)
  *
- * Node needs about 15 ms to start a program, because the kernel first copies the page tables of the large process. This program
+ * Node is slow to start a program, because the kernel first copies the page tables of the large process. This program
  * is small. It serves each connection in its own process, so a disk that does not answer does not delay other requests. It ends
  * when its standard input is closed.
  *

@@ -88,7 +88,7 @@ function currentIdOf({ currentId, id }: Announcement): string {
   return currentId ?? id;
 }
 
-/** Earlier versions have hashed the text of a problem. Hosts that still run one report such IDs. */
+/** A host that is not upgraded yet reports IDs without a code. */
 function hasCode(id: string): boolean {
   return id.includes(':');
 }

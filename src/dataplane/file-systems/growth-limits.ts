@@ -13,7 +13,7 @@ const XFS_BLOCKS_PER_GROUP = 84;
  * An xfs keeps the size of its allocation groups, and usually begins with four. A growth holds the headers of
  * all new groups in the memory of the kernel, and then writes them. The headers of this many groups still fit
  * into the reserve of a pool. Each mount reads them one after the other: with four times as many, a mount
- * from another host has exceeded its time limit on busy hosts.
+ * from another host can exceed its time limit on busy hosts.
  */
 const MAX_XFS_GROUPS = 1024;
 

@@ -1,6 +1,6 @@
 /**
- * Earlier versions restored a project into a volume, and gave the containers of a rehearsal a label of their
- * own. An operation that the upgrade has interrupted must still remove these.
+ * Removes what an operation of an older version has left if the upgrade has interrupted it: the volume that a
+ * project is restored into, and the containers with the label of a rehearsal.
  */
 import type { Ctx } from '../../../context.js';
 import type { Population } from '../../../operations/populating/populator.js';

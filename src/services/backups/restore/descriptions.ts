@@ -146,7 +146,7 @@ function unnamedVolumesOf({ configuration, objects, places = [] }: ProjectDescri
     const isUnnamed = isAnonymous || (['volume', 'local volume'].includes(kind) && !isNamed(source));
     return isUnnamed && volume !== undefined ? [[source, volume] as const] : [];
   });
-  // Earlier builds gave the volumes of a service's replicas one name, but they must not share a volume.
+  // A backup can give the volumes of a service's replicas one name, but they must not share a volume.
   return new Map(pairs.filter((pair) => pair === pairs.find(([, volume]) => volume === pair[1])));
 }
 
