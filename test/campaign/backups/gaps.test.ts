@@ -152,6 +152,8 @@ test('a schedule notices a lost pack, a restore says "damaged", and the advice r
   await openebsOk(host, 'backup restore packed --as healed');
   expect(await runOn(host, 'healed', 'cd /data; cat * | sha256sum')).toBe(kept);
   await openebsOk(host, 'backup release packed');
+  // A scheduled backup during the next test would tell `--all` that its volume was deleted on purpose.
+  for (const volume of ['packed', 'healed']) await openebsOk(host, `volume update ${volume} -o backup=none`);
 });
 
 test('a restore takes no stale backup if another repository has a newer one', async () => {
