@@ -30,6 +30,8 @@ const LISTS = [
 const ROUNDS = sized(5, 1);
 /** A regular task of the plugin can last as long as several of these. */
 const LIST_ROUNDS = sized(15, 1);
+/** For commands that only read a repository. */
+const READ_ROUNDS = sized(3, 1);
 const TEST = { timeout: 1_800_000 };
 let host: LabHost;
 let repository: LocalRepository;
@@ -113,7 +115,8 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
   let deletionMs: number;
   let updateMs: number;
   const plainMs = async (script: string, rounds = 1) => (await measure(() => project.run(script), rounds)).ms;
-  const resticMs = async (script: string) => (await measure(() => repository.run(script))).ms;
+  const resticMs = async (script: string, rounds = 1) =>
+    (await measure(() => repository.run(script), rounds)).ms;
   const time = async (
     name: keyof typeof COMMANDS,
     script: string,
@@ -202,16 +205,22 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     const create = `docker openebs backup create -p ${size} --yes`;
     await time('first backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
     await time('later backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
-    listingBackups = goalOf('restic snapshots', await resticMs(`${plain} snapshots`), 2);
-    await time('backup ls', `docker openebs backup ls -p ${size}`, listingBackups);
+    const reading = async (tool: string, words: string) =>
+      goalOf(`restic ${tool}`, await resticMs(`${plain} ${tool} ${words}`, READ_ROUNDS), 2);
+    listingBackups = await reading('snapshots', '');
+    await time('backup ls', `docker openebs backup ls -p ${size}`, listingBackups, READ_ROUNDS);
     const folder = `${project.directory}/files/1`;
-    const browsing = goalOf('restic ls', await resticMs(`${plain} ls latest ${folder}`), 2);
-    await time('backup browse', `docker openebs backup browse -p ${size} --path files/1`, browsing);
-    const restoring = goalOf('restic dump', await resticMs(`${plain} dump latest ${folder}/aaa | wc -c`), 2);
-    const restore = `docker openebs backup restore -p ${size} --path files/1/aaa --to /srv/of-${size} --yes`;
-    await time('restore of a file', restore, restoring);
-    const finding = goalOf('restic find', await resticMs(`${plain} find ${folder}/aaa`), 2);
-    await time('backup find', `docker openebs backup find -p ${size} --path files/1/aaa`, finding);
+    const browse = `docker openebs backup browse -p ${size} --path files/1`;
+    await time('backup browse', browse, await reading('ls', `latest ${folder}`), READ_ROUNDS);
+    const restore = `docker openebs backup restore -p ${size} --path files/1/aaa --to /srv/of-$(date +%s%N) --yes`;
+    await time(
+      'restore of a file',
+      restore,
+      await reading('dump', `latest ${folder}/aaa | wc -c`),
+      READ_ROUNDS,
+    );
+    const find = `docker openebs backup find -p ${size} --path files/1/aaa`;
+    await time('backup find', find, await reading('find', `${folder}/aaa`), READ_ROUNDS);
     const whole = `${plain} restore latest --sparse --target /var/lib/restored; sync -f /var/lib/restored`;
     const restoringAll = goalOf('restic restore and compose up', (await resticMs(whole)) + updateMs, 2, 2);
     await project.run('rm -r /var/lib/restored');
@@ -255,7 +264,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
 test('measures the start of a service with six secrets from the environment', async () => {
   const secrets = ['one', 'two', 'three', 'four', 'five', 'six'];
   const times = { local: new Array<number>(), 'openebs:latest': new Array<number>() };
-  for (let round = 0; round < ROUNDS; round += 1)
+  for (let round = 0; round < LIST_ROUNDS; round += 1)
     for (const [driver, measured] of Object.entries(times)) {
       const project = new Application(host, `secrets-${driver.slice(0, 5)}`);
       await project.write({
