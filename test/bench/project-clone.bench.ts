@@ -48,10 +48,13 @@ test('measures the clone of a project', async ({ skip }) => {
   expect(await usedMiB()).toBeGreaterThanOrEqual(DATA_MIB);
 
   const [ups, clones, growths] = [[], [], []] as [number[], number[], number[]];
-  for (let round = 0; round < ROUNDS; round += 1) {
-    await shop.run('docker compose down');
-    ups.push(await timedMs(() => shop.run('docker compose up -d')));
-  }
+  const measureUps = async () => {
+    for (let round = 0; round < ROUNDS; round += 1) {
+      await shop.run('docker compose down');
+      ups.push(await timedMs(() => shop.run('docker compose up -d')));
+    }
+  };
+  await measureUps();
   // Not in turns: the plugin still works on each `up` when that has returned.
   for (let round = 0; round < ROUNDS; round += 1) {
     // And on the removal of the last copy, whose 10 GiB xfs frees in the background.
@@ -64,6 +67,9 @@ test('measures the clone of a project', async ({ skip }) => {
     );
     await shop.run('docker openebs project rm --force staging');
   }
+  // The speed of the machine may have changed since the first ones.
+  await sleep(sized(3000, 0));
+  await measureUps();
   atMost('clone of a project with 10 GiB', median(clones), {
     unit: 'ms',
     goal: 2 * median(ups),
