@@ -10,9 +10,9 @@ import { commitCostIn } from '../../../../../src/services/projects/protection/co
 import { stub } from '../../../../support/stub.js';
 
 it.each([
-  ['default', '80 to 90 %'],
-  ['device', '80 to 90 %'],
-  ['image', '50 to 65 %'],
+  ['default', 'about 80 %'],
+  ['device', 'about 80 %'],
+  ['image', '40 to 60 %'],
   ['replicated', 'about a sixth'],
   ['ceph', 'waits for Ceph'],
 ])('says for the pool %s what the page of costs says', async (pool, figure) => {
