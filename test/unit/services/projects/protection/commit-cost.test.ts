@@ -13,7 +13,7 @@ it.each([
   ['default', 'about 80 %'],
   ['device', 'about 80 %'],
   ['image', '40 to 60 %'],
-  ['replicated', 'about a sixth'],
+  ['replicated', 'about a fifth'],
   ['ceph', 'waits for Ceph'],
 ])('says for the pool %s what the page of costs says', async (pool, figure) => {
   const top = mkdtempSync(join(tmpdir(), 'costs-'));
