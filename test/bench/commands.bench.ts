@@ -30,8 +30,8 @@ const LISTS = [
 const ROUNDS = sized(5, 1);
 /** A regular task of the plugin can last as long as several of these. */
 const LIST_ROUNDS = sized(15, 1);
-/** For commands that only read a repository. */
-const READ_ROUNDS = sized(3, 1);
+/** For commands that take seconds, and can be repeated. */
+const FEW_ROUNDS = sized(3, 1);
 const TEST = { timeout: 1_800_000 };
 let host: LabHost;
 let repository: LocalRepository;
@@ -173,7 +173,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     // The plugin finishes the snapshot of each update in the background.
     const settle = () => sleep(10_000);
     const update = () => project.run('docker compose up -d --force-recreate');
-    updateMs = (await measure(update, sized(3, 1), settle)).ms;
+    updateMs = (await measure(update, sized(7, 1), settle)).ms;
     await settle();
     const rollback = `docker openebs snapshot rollback -p ${size}`;
     await time('plan of a rollback', `${rollback} --dry-run`, listing, LIST_ROUNDS);
@@ -189,8 +189,11 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
 
   test('copies', TEST, async () => {
     const starting = goalOf('compose up', updateMs, 2, 2);
-    await time('clone', 'docker openebs project clone --as staging --yes', starting);
-    await time('rm of the copy', 'docker openebs project rm --yes staging', starting);
+    const clone = 'docker openebs project clone --as staging --yes';
+    const remove = 'docker openebs project rm --yes staging';
+    await project.run(clone);
+    await time('clone', clone, starting, FEW_ROUNDS, () => project.run(`${remove}; sleep 3`));
+    await time('rm of the copy', remove, starting);
     await project.run('echo VERSION=2 >version.env');
     // It starts and updates the copy, removes it, and then updates the project.
     const trying = goalOf('compose up', updateMs, 6, 6);
@@ -206,21 +209,21 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
     await time('first backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
     await time('later backup', create, goalOf('restic', await resticMs(backUp), 1.1, 3));
     const reading = async (tool: string, words: string) =>
-      goalOf(`restic ${tool}`, await resticMs(`${plain} ${tool} ${words}`, READ_ROUNDS), 2);
+      goalOf(`restic ${tool}`, await resticMs(`${plain} ${tool} ${words}`, FEW_ROUNDS), 2);
     listingBackups = await reading('snapshots', '');
-    await time('backup ls', `docker openebs backup ls -p ${size}`, listingBackups, READ_ROUNDS);
+    await time('backup ls', `docker openebs backup ls -p ${size}`, listingBackups, FEW_ROUNDS);
     const folder = `${project.directory}/files/1`;
     const browse = `docker openebs backup browse -p ${size} --path files/1`;
-    await time('backup browse', browse, await reading('ls', `latest ${folder}`), READ_ROUNDS);
+    await time('backup browse', browse, await reading('ls', `latest ${folder}`), FEW_ROUNDS);
     const restore = `docker openebs backup restore -p ${size} --path files/1/aaa --to /srv/of-$(date +%s%N) --yes`;
     await time(
       'restore of a file',
       restore,
       await reading('dump', `latest ${folder}/aaa | wc -c`),
-      READ_ROUNDS,
+      FEW_ROUNDS,
     );
     const find = `docker openebs backup find -p ${size} --path files/1/aaa`;
-    await time('backup find', find, await reading('find', `${folder}/aaa`), READ_ROUNDS);
+    await time('backup find', find, await reading('find', `${folder}/aaa`), FEW_ROUNDS);
     const whole = `${plain} restore latest --sparse --target /var/lib/restored; sync -f /var/lib/restored`;
     const restoringAll = goalOf('restic restore and compose up', (await resticMs(whole)) + updateMs, 2, 2);
     await project.run('rm -r /var/lib/restored');
