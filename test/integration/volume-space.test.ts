@@ -180,10 +180,12 @@ it.for<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
 ])('%s of %d bytes can store what its balloon leaves free %j', async (row, { skip }) => {
   const [type, sizeBytes, mkfs, keptBlocks] = row;
   const { measure, write, sync, resize, mountpoint } = await mountNew(type, sizeBytes, mkfs);
-  if (type === 'xfs' && (await overstatedBytes(mountpoint)) > 10 * MIB)
-    skip(
-      'this kernel shows more free space in a large xfs than any file can take (docs/decisions/data-plane.md)',
-    );
+  if (type === 'xfs' && (await overstatedBytes(mountpoint)) > 10 * MIB) {
+    const why =
+      'this kernel shows more free space in a large xfs than any file can take (docs/decisions/data-plane.md)';
+    console.warn(`skipped a test of balloons: ${why}`);
+    skip(why);
+  }
   if (keptBlocks !== undefined) {
     const device = path.basename(await run('findmnt', '--noheadings', '--output', 'SOURCE', mountpoint));
     await writeFile(`/sys/fs/ext4/${device}/reserved_clusters`, String(keptBlocks));
