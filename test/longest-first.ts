@@ -26,24 +26,29 @@ const LONGEST = [
   'quick/snapshots.test.ts',
   'quick/data.test.ts',
   'quick/cli.test.ts',
+  // It starts many programs, which is faster while its worker is small.
+  'unit/dataplane/pools/identity.test.ts',
+  // Files that wait for real timers alternate with those that compute, so that no processor is idle.
+  'unit/dataplane/roles/role-container.test.ts',
   'unit/remedies.test.ts',
+  'unit/cluster/docker-api/lookup.test.ts',
   'unit/services/projects/project-service.test.ts',
+  'unit/cluster/engines/engines.test.ts',
   'unit/services/copies/update.test.ts',
+  'unit/volumes/requests/local-service.test.ts',
   'unit/services/backups/projects/repositories.test.ts',
+  'unit/registrator/restart.test.ts',
   'unit/services/projects/move.test.ts',
+  'unit/operations/resize.test.ts',
+  'unit/operations/interruptions.test.ts',
   'unit/services/projects/losses.test.ts',
+  'unit/cluster/discovery/multicast.test.ts',
   'unit/services/projects/protection/protection.test.ts',
+  'unit/lib/overload.test.ts',
   'unit/services/copies/copies.test.ts',
+  'unit/registrator/policies/sandbox.test.ts',
   'unit/services/projects/protection/originals.test.ts',
   'unit/services/imports/import.test.ts',
-  // These wait for real timers, so the processors would be idle if they came last.
-  'unit/dataplane/roles/role-container.test.ts',
-  'unit/cluster/docker-api/lookup.test.ts',
-  'unit/cluster/engines/engines.test.ts',
-  'unit/operations/interruptions.test.ts',
-  'unit/operations/resize.test.ts',
-  'unit/registrator/restart.test.ts',
-  'unit/registrator/policies/sandbox.test.ts',
 ];
 
 function rankOf({ moduleId }: TestSpecification): number {

@@ -11,9 +11,9 @@ const hosts = {
 
 /**
  * The projects of `make test` share one pool, so they need the same number of workers. Their tests wait half
- * of the time, so it is more than a small machine has processors.
+ * of the time, so it is twice the processors of a small machine. More would only load the same modules again.
  */
-const maxWorkers = 6;
+const maxWorkers = 4;
 
 /** With isolation, each file would spend a second of processor time on loading the same modules again. */
 const withoutHosts = {

@@ -16,7 +16,7 @@ it('has each topic that a message names', () => {
 });
 
 it('is what messages name, because a host has no files of the documentation', () => {
-  expect(code.match(/.*\b[a-z-]+\.md\b.*/g)).toBeNull();
+  expect(code.split('\n').filter((line) => /\b[a-z-]+\.md\b/.test(line))).toEqual([]);
 });
 
 it('shows one section, without the targets of its links', () => {
