@@ -23,13 +23,20 @@ import { writeFileAtomic } from '../../lib/files.js';
 import { Format } from '../../lib/formats/format.js';
 import { onDisk } from '../../lib/on-disk.js';
 import type { Log } from '../../log.js';
-import type { Entry, State, Watch, WatchEvent } from './state.js';
+import type { Entry, State, TransactResult, Watch, WatchEvent } from './state.js';
 
 /** A write of this host, which the cache applies before its watch reports it. */
 export type RecordedChange = { readonly put: string; readonly value: string } | { readonly delete: string };
 
 /** Gets the keys that have changed, and the entries that they had before. */
 export type ChangeListener = (keys: readonly string[], former: ReadonlyMap<string, Entry | null>) => void;
+
+/** A transaction of this host that has no answer yet. */
+interface PendingWrite {
+  readonly changes: readonly RecordedChange[];
+  /** The keys that have its values already, with the entries that they had before. */
+  readonly unannounced: Map<string, Entry | null>;
+}
 
 /** For the records of many volumes: writes that overlap share one save of the file. */
 export const WRITES_AT_ONCE = 16;
@@ -92,6 +99,7 @@ export class RecordCache {
   readonly #reported = new Map<string, number>();
   /** Key -> revision of a write or read of this process that the watch has not reported yet. */
   readonly #ahead = new Map<string, number>();
+  readonly #pending = new Set<PendingWrite>();
   readonly #listeners: ChangeListener[] = [];
   readonly #watches: Watch[];
   #saving: Promise<void> = Promise.resolve();
@@ -164,6 +172,24 @@ export class RecordCache {
   }
 
   /**
+   * Runs our own transaction, and records it. The watch often reports it before its answer comes, and
+   * listeners would take it for the request of another host. So they hear of it only if it seems to fail.
+   */
+  async write(changes: readonly RecordedChange[], transact: () => Promise<TransactResult>): Promise<boolean> {
+    const pending: PendingWrite = { changes, unannounced: new Map() };
+    this.#pending.add(pending);
+    try {
+      const result = await transact();
+      if (!result.ok) return false;
+      this.#pending.delete(pending);
+      await this.record(result.revision, changes);
+      return true;
+    } finally {
+      if (this.#pending.delete(pending)) this.#announce([...pending.unannounced.keys()], pending.unannounced);
+    }
+  }
+
+  /**
    * Applies the result of our own transaction, and saves it to disk. Never rejects: retries a failed save
    * later. The wait for the disk is limited, because a host whose disk hangs must still hand its projects
    * over to other hosts.
@@ -224,16 +250,30 @@ export class RecordCache {
     }
     const former = new Map([...found.keys()].map((key) => [key, this.get(key)]));
     const changed = [...found].filter(([key, entry]) => !this.#ahead.has(key) && this.#set(key, entry));
-    if (changed.length > 0)
-      this.#announce(
-        changed.map(([key]) => key),
-        former,
-      );
+    this.#announce(
+      changed.map(([key]) => key),
+      former,
+    );
   }
 
   #announce(changed: readonly string[], former: ReadonlyMap<string, Entry | null>): void {
+    const ofOthers: string[] = [];
+    for (const key of changed) {
+      const own = [...this.#pending].find(({ changes }) => changes.some((one) => this.#has(key, one)));
+      if (own) own.unannounced.set(key, former.get(key) ?? null);
+      else ofOthers.push(key);
+    }
+    if (ofOthers.length === 0) return;
     this.#saveSoon();
-    for (const listener of this.#listeners) listener(changed, former);
+    for (const listener of this.#listeners) listener(ofOthers, former);
+  }
+
+  /** True if the key is as this change leaves it. */
+  #has(key: string, change: RecordedChange): boolean {
+    const value = this.get(key)?.value;
+    return 'put' in change
+      ? change.put === key && change.value === value
+      : change.delete === key && value === undefined;
   }
 
   /**

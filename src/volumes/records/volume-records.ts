@@ -474,12 +474,14 @@ export class VolumeRecords extends KnownVolumes {
 
   async #transact(ctx: Ctx, decision: Decision): Promise<boolean> {
     await failPoint('before record write');
-    const result = await this.#state.transact(ctx, decision);
-    await failPoint('after record write');
-    if (result.ok) await this.cache.record(result.revision, decision.then);
+    const isWritten = await this.cache.write(decision.then, async () => {
+      const result = await this.#state.transact(ctx, decision);
+      await failPoint('after record write');
+      return result;
+    });
     for (const listener of this.#writeListeners) listener();
     await failPoint('after record cache');
-    return result.ok;
+    return isWritten;
   }
 
   /**

@@ -64,6 +64,35 @@ describe('the cache', () => {
     await cache.close();
   });
 
+  it.each([
+    ['succeeds', () => Promise.resolve({ ok: true, revision: 5 } as const), []],
+    ['is refused', () => Promise.resolve({ ok: false, reason: 'compare_failed' } as const), ['/p/a', '/p/b']],
+    ['has no answer', () => Promise.reject(new Error('no answer')), ['/p/a', '/p/b']],
+  ])(
+    'tells listeners only of what it may not have written itself, if a write %s',
+    async (_, answer, told) => {
+      const { state, send } = scripted();
+      const cache = await open(state);
+      await cache.record(3, [{ put: '/p/b', value: 'old' }]);
+      const heard: string[] = [];
+      cache.onChange((keys) => heard.push(...keys));
+      const writing = cache.write([{ put: '/p/a', value: 'mine' }, { delete: '/p/b' }], () => {
+        send({ type: 'changes', revision: 4, changes: [{ type: 'put', entry: entry('/p/a', 'theirs', 4) }] });
+        expect(heard.splice(0)).toEqual(['/p/a']);
+        const own = [
+          { type: 'put', entry: entry('/p/a', 'mine', 5) },
+          { type: 'delete', key: '/p/b' },
+        ] as const;
+        send({ type: 'changes', revision: 5, changes: own });
+        return answer();
+      });
+      expect(await writing.catch(() => false)).toBe(told.length === 0);
+      expect(heard).toEqual(told);
+      expect(cache.list('/p/').map(({ value }) => value)).toEqual(['mine']);
+      await cache.close();
+    },
+  );
+
   it('filters a prefix once, and again after each kind of change', async () => {
     const { state, send } = scripted();
     const cache = await open(state);
