@@ -11,6 +11,7 @@ import { WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import {
   activeReplica,
+  isBeingFilled,
   isControlledBy,
   isHeldByOperation,
   isRestoring,
@@ -71,7 +72,7 @@ export class Upkeep {
   /**
    * Applies the requested state of the volumes. If that fails for a volume, its Status shows why.
    * @param which `changed` leaves out settled volumes, except for one, round-robin, in case a change has gone
-   * unnoticed.
+   * unnoticed. It also leaves out those that an operation fills, which converges them before each step.
    */
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
@@ -85,12 +86,10 @@ export class Upkeep {
     work.changes.keepOnly(new Set(volumes.map(({ name }) => name)));
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
     const sampled = settled[this.#round++ % settled.length];
+    const canWait = async (volume: VolumeRecord) =>
+      isBeingFilled(volume, node) || (volume !== sampled && (await this.#isSettled(ctx, volume)));
     const check = async (volume: VolumeRecord) => {
-      if (
-        ctx.signal.aborted ||
-        (which === 'changed' && volume !== sampled && (await this.#isSettled(ctx, volume)))
-      )
-        return;
+      if (ctx.signal.aborted || (which === 'changed' && (await canWait(volume)))) return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     };
     const shared = Map.groupBy(ordered.filter(isShared), (volume) => activeReplica(volume).pool);

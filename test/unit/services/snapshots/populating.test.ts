@@ -19,6 +19,7 @@ import {
 } from '../../../../src/operations/populating/populating-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { type OperationRecord, records } from '../../../../src/cluster/state/records.js';
+import { VolumeWork } from '../../../../src/volumes/converge/volume-work.js';
 import { NODES, type PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -130,6 +131,23 @@ it('creates a volume that nobody can use until it is complete', async () => {
   await cluster.run('two', 'app', 'copy');
   expect(await cluster.contentOf('copy')).toBe('new');
   await expect(cluster.begin('copy')).rejects.toThrow('volume copy already exists');
+});
+
+it('the regular check leaves a volume alone only while it is being filled', async () => {
+  const cluster = await PopulatingCluster.start();
+  const holding = cluster.hold();
+  const operation = await cluster.begin('copy');
+  const goOn = await holding;
+  const findChecked = () =>
+    cluster.on('one', async ({ upkeep }) => {
+      using converge = vi.spyOn(VolumeWork.prototype, 'converge');
+      await upkeep.reconcile(ctx, 'changed');
+      return converge.mock.calls.map(([, name]) => name);
+    });
+  expect(await findChecked()).toEqual(['db']);
+  goOn();
+  await cluster.ended(operation);
+  expect(await findChecked()).toContain('copy');
 });
 
 it('keeps the former data as a snapshot, and restarts the containers only if it may', async () => {
