@@ -5,9 +5,10 @@
  */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
-import { isOneOff, isTransient, networksOf, projectOf } from '../../docker/container-spec.js';
+import { isOneOff, isTransient, networksOf, projectOf, serviceOf } from '../../docker/container-spec.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
+import type { ContainerSummary } from '../../docker/shapes.js';
 import { labelsOf, NUMBER_LABEL } from '../../docker/container-labels.js';
 
 /**
@@ -49,14 +50,15 @@ export function removerOf(container: SavedContainer, events: readonly DockerEven
 }
 
 /** True if another container has the name of a missing one, or its place in a Compose project. */
-export async function isReplaced(ctx: Ctx, engine: DockerClient, missing: SavedContainer): Promise<boolean> {
+export function isReplaced(missing: SavedContainer, listed: readonly ContainerSummary[]): boolean {
   const { name, service, spec } = missing;
-  if ((await engine.inspect(ctx, 'containers', name)) !== null) return true;
+  if (listed.some(({ Names }) => Names.includes(`/${name}`))) return true;
   // Compose gives a new container its final name only after it has removed the old one.
   const number = labelsOf(spec)[NUMBER_LABEL];
   if (number === undefined || isOneOff(spec)) return false;
-  const members = await savedMembersOf(ctx, engine, projectOf(spec));
-  return members.some((one) => one.service === service && labelsOf(one.spec)[NUMBER_LABEL] === number);
+  return listed
+    .filter((one) => projectOf(one) === projectOf(spec) && !isTransient(one))
+    .some((one) => serviceOf(one) === service && labelsOf(one)[NUMBER_LABEL] === number);
 }
 
 /** Returns the containers with the label of a project, except those of `compose run` and of hooks. */

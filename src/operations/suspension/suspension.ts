@@ -235,12 +235,13 @@ export class Suspension {
   async checkRemovals(ctx: Ctx): Promise<SuspendedContainer[]> {
     const { engine } = this.#deps;
     const undecided: SuspendedContainer[] = [];
-    for (const container of this.record.containers) {
-      const { id, name, problem, state, wasRunning } = container;
-      const mayBeOwn = state === 'creating' && problem === null;
-      if (state === 'removed' || mayBeOwn || (await engine.inspect(ctx, 'containers', id)) !== null) continue;
+    const missing = await this.#findMissing(ctx);
+    // Only now, because Compose creates a container before it removes the one that it replaces.
+    const listed = missing.length > 0 ? await engine.list(ctx, 'containers') : [];
+    for (const container of missing) {
+      const { name, state, wasRunning } = container;
       // A container that was already stopped is not recreated: a prune would have removed it anyway.
-      if ((state === 'kept' && !wasRunning) || (await isReplaced(ctx, engine, container))) {
+      if ((state === 'kept' && !wasRunning) || isReplaced(container, listed)) {
         await this.#stored.change(ctx, container, { state: 'removed' });
         continue;
       }
@@ -258,6 +259,17 @@ export class Suspension {
       } else await this.#stored.change(ctx, container, { state: 'toCreate', isPruned: true });
     }
     return undecided;
+  }
+
+  async #findMissing(ctx: Ctx): Promise<SuspendedContainer[]> {
+    const missing: SuspendedContainer[] = [];
+    for (const container of this.record.containers) {
+      const { id, problem, state } = container;
+      const mayBeOwn = state === 'creating' && problem === null;
+      if (state === 'removed' || mayBeOwn) continue;
+      if ((await this.#deps.engine.inspect(ctx, 'containers', id)) === null) missing.push(container);
+    }
+    return missing;
   }
 
   /**
