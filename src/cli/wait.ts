@@ -35,7 +35,7 @@ const HINT = 'still working; "docker openebs status" in another terminal shows t
 /**
  * Polls until nothing is missing, and resolves to the last answer. It continues after a Failure, because a
  * plugin that restarts does not answer at first, and then is not ready.
- * @throws Failure after the timeout, with what is still missing
+ * @throws Failure after the timeout, with what is still missing; at once if the plugin finds the poll invalid
  */
 export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): Promise<Seen> {
   const begin = performance.now();
@@ -83,7 +83,7 @@ function reasonOf({ exitCode, message }: Failure): string | null {
 }
 
 function asFailure(reason: unknown): Failure {
-  if (reason instanceof Failure) return reason;
+  if (reason instanceof Failure && reason.exitCode !== exitCodes.usage) return reason;
   throw reason;
 }
 

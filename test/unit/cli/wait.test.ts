@@ -31,6 +31,15 @@ it('a wait ends with the reason of a plugin that answers slowly, and not with a 
   await expect(waiting).rejects.toThrow(/Last status: etcd has no majority$/);
 });
 
+it('a wait without a time limit ends if the plugin can never answer its poll, as an older one', async () => {
+  const waiting = waitFor(contextWith(), {
+    timeoutMs: Infinity,
+    poll: () => Promise.reject(new Failure(exitCodes.usage, 'unknown field wait')),
+    missing: () => null,
+  });
+  await expect(waiting).rejects.toThrow('unknown field wait');
+});
+
 it('an installation waits for the image, even if etcd answers', async () => {
   const states = ['importing', 'ready'];
   const context = contextWith((path) =>
