@@ -85,7 +85,7 @@ export interface MountDifference {
 
 /** Whether `inner` is the directory `outer`, or is below it. */
 export function contains(outer: string, inner: string): boolean {
-  return outer === '/' || `${inner}/`.startsWith(`${outer}/`);
+  return outer === '/' || inner === outer || (inner[outer.length] === '/' && inner.startsWith(outer));
 }
 
 /**

@@ -129,7 +129,7 @@ async function observeVolume(
     },
   ];
   // Only an inspection waits for a volume that is being created or removed.
-  const ready = listed && (await core.records.fetch(ctx, name));
+  const ready = listed && (await core.records.fetchRecord(ctx, name));
   if (listed && ready?.status === 'ready') return describe(listed, ready.id);
 
   const inspected = await core.engine.inspect(ctx, 'volumes', name);
