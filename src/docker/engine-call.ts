@@ -7,7 +7,7 @@ import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
 import { apiPrefix, type ApiVersions, inNewestForm, newestPrefix } from './engine-api.js';
 import { asObject, parseJson } from '../lib/json.js';
-import { timeLimitSignal, yieldToHolds } from '../lib/overload.js';
+import { limitTime, timeLimitSignal, yieldToHolds } from '../lib/overload.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { engineReports } from './error-texts.js';
 
@@ -48,7 +48,8 @@ export async function call<T>(
 ): Promise<T> {
   const holds = ctx.isUrgent === true ? undefined : yieldToHolds(ctx.signal);
   if (holds) await holds;
-  const signal = timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, timeLimitSignal(timeoutMs)]);
+  using limit = timeoutMs === null ? null : limitTime(ctx.signal, timeoutMs);
+  const { signal } = limit ?? ctx;
   try {
     // A request that waits for its connection would ignore the signal until that connection opens.
     return await unlessAborted(operation(signal), signal);

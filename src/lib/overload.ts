@@ -16,6 +16,8 @@ const SAMPLE_MS = 530;
 const LATE_MS = 25;
 /** One garbage collection is no overload. */
 const SAMPLES = { all: 5, late: 3 };
+/** The share of the time in which a busy process computes. */
+const BUSY_SHARE = 0.5;
 /** A mount then gets 100 s by default, and Docker waits for 120 s. */
 const SLOWDOWN = 4;
 /** Docker's next call usually follows within this time. */
@@ -26,6 +28,8 @@ const HOLD_PRECEDENCE_MS = 8000;
 
 /** The newest is last. */
 let wereLate: readonly boolean[] = [];
+/** For the same samples: the share of the time in which the process has computed. */
+let shares: readonly number[] = [];
 /** How far the clock of time limits is behind the monotonic one. */
 let lagMs = 0;
 let isWatching = false;
@@ -38,18 +42,27 @@ const holds = new Set<AbortSignal>();
 export async function watchOverload(signal: AbortSignal): Promise<void> {
   isWatching = true;
   while (!signal.aborted) {
-    const sinceMs = performance.now();
+    const [sinceMs, use] = [performance.now(), performance.eventLoopUtilization()];
     await sleep(SAMPLE_MS, signal);
+    shares = [...shares, performance.eventLoopUtilization(use).utilization].slice(-SAMPLES.all);
     const tookMs = performance.now() - sinceMs;
     const lateMs = Math.max(0, tookMs - SAMPLE_MS);
     wereLate = [...wereLate, lateMs > LATE_MS].slice(-SAMPLES.all);
     if (isOverloaded() || lateMs > LATE_MS) lagMs += (isOverloaded() ? tookMs : lateMs) * (1 - 1 / SLOWDOWN);
   }
-  [isWatching, wereLate] = [false, []];
+  [isWatching, wereLate, shares] = [false, [], []];
 }
 
 export function isOverloaded(): boolean {
   return wereLate.filter(Boolean).length >= SAMPLES.late;
+}
+
+/**
+ * True if the process has no time to spare, although it may keep up. Tasks that visit each volume then run
+ * less often: they would prolong a large operation, during which they would run still more often.
+ */
+export function isBusy(): boolean {
+  return isOverloaded() || shares.reduce((sum, share) => sum + share, 0) / SAMPLES.all > BUSY_SHARE;
 }
 
 /** Stretches a time limit that cannot change after its start. */
@@ -79,9 +92,40 @@ export function timeLimitSignal(ms: number): AbortSignal {
   if (!isWatching) return AbortSignal.timeout(ms);
   const expiry = new AbortController();
   setTimeLimit(() => {
-    expiry.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError'));
+    expiry.abort(timeoutError());
   }, ms);
   return expiry.signal;
+}
+
+export interface TimeLimit extends Disposable {
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Adds a time limit to a signal, for short and frequent work. `AbortSignal.any` and a timer that runs out
+ * would keep the objects of each call until a full garbage collection.
+ */
+export function limitTime(caller: AbortSignal, ms: number): TimeLimit {
+  const limited = new AbortController();
+  const follow = () => {
+    limited.abort(caller.reason);
+  };
+  if (caller.aborted) follow();
+  caller.addEventListener('abort', follow);
+  const cancel = setTimeLimit(() => {
+    limited.abort(timeoutError());
+  }, ms);
+  return {
+    signal: limited.signal,
+    [Symbol.dispose]() {
+      cancel();
+      caller.removeEventListener('abort', follow);
+    },
+  };
+}
+
+function timeoutError(): DOMException {
+  return new DOMException('The operation was aborted due to timeout', 'TimeoutError');
 }
 
 /** Runs a call for which a container waits. */
@@ -97,8 +141,8 @@ export async function urgently<T>(call: () => Promise<T>): Promise<T> {
 
 /** Waits while an overloaded process has urgent calls. Never call it in work that such a call may need. */
 export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
-  const isBusy = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
-  await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS, forMs: MAX_YIELD_MS }, () => !isBusy());
+  const mustWait = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
+  await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS, forMs: MAX_YIELD_MS }, () => !mustWait());
 }
 
 /** Gives the hold of writers for an update precedence over other work, until `ended` aborts. */

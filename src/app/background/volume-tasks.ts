@@ -10,7 +10,7 @@ import {
   type OlderRole,
   removeLeftoverContainers,
 } from '../../dataplane/roles/role-checks.js';
-import { isOverloaded, yieldToUrgentCalls } from '../../lib/overload.js';
+import { isBusy, isOverloaded, yieldToUrgentCalls } from '../../lib/overload.js';
 import { type Intervals, runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
@@ -80,10 +80,11 @@ export class VolumeTasks {
     // Writes from another host do not count as a change on this one, so check for served volumes too.
     const isUnused = () => isIdle() && !upkeep.isServing();
     this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
-    // These two visit each volume.
-    const orOverloaded = (isSlow: () => boolean) => () => isSlow() || isOverloaded();
-    this.#startCheck(pace.checks, orOverloaded(isUnused), () => upkeep.checkBackingFiles(ctx));
-    this.#startCheck(pace.measurements, orOverloaded(isIdle), () => this.#measure());
+    // These two visit each volume. An operation that keeps the process busy may need its volumes to grow.
+    const canCheckWait = () => isUnused() || isBusy();
+    const canMeasurementWait = () => isIdle() || isOverloaded();
+    this.#startCheck(pace.checks, canCheckWait, () => upkeep.checkBackingFiles(ctx));
+    this.#startCheck(pace.measurements, canMeasurementWait, () => this.#measure());
     // This check answers from memory while no container waits.
     this.#startCheck(pace.checks, never, () => waiting.check(ctx));
   }
@@ -209,7 +210,7 @@ export class VolumeTasks {
         hasFailed = true;
       }
     };
-    const isSlow = () => isIdle() || (canWait && isOverloaded() && !hasFailed);
+    const isSlow = () => isIdle() || (canWait && isBusy() && !hasFailed);
     return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle: isSlow, run });
   }
 

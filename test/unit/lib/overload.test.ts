@@ -1,6 +1,8 @@
 import { afterEach, expect, it } from 'vitest';
 import {
+  isBusy,
   isOverloaded,
+  limitTime,
   noteHold,
   setTimeLimit,
   urgently,
@@ -36,6 +38,38 @@ it('in an overloaded process, a time limit expires later, and background work wa
   await stop();
   await report;
   expect(order).toEqual(['mount', 'limit', 'report']);
+});
+
+it('a process that computes most of the time is busy, also if it keeps up', async () => {
+  const ending = new AbortController();
+  const watching = watchOverload(ending.signal);
+  stop = () => {
+    ending.abort();
+    return watching;
+  };
+  expect(isBusy()).toBe(false);
+  while (!isBusy()) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    await sleep(1);
+  }
+  await stop();
+  expect(isBusy()).toBe(false);
+});
+
+it('a limit of time follows the signal of its caller, until it is disposed', async () => {
+  const caller = new AbortController();
+  using expiring = limitTime(caller.signal, 1);
+  using following = limitTime(caller.signal, 60_000);
+  const disposed = limitTime(caller.signal, 1);
+  disposed[Symbol.dispose]();
+  await expect.poll(() => expiring.signal.reason).toMatchObject({ name: 'TimeoutError' });
+  caller.abort('canceled');
+  using late = limitTime(caller.signal, 60_000);
+  expect([following, late, disposed].map(({ signal }) => signal.reason)).toEqual([
+    'canceled',
+    'canceled',
+    undefined,
+  ]);
 });
 
 it('other work waits for the hold of an update only in a process that is late', async () => {
