@@ -58,8 +58,8 @@ export function isOverloaded(): boolean {
 }
 
 /**
- * True if the process has no time to spare, although it may keep up. Tasks that visit each volume then run
- * less often: they would prolong a large operation, during which they would run still more often.
+ * True if the process has no time to spare, although it may keep up. Regular work that can wait then does:
+ * it would prolong a large operation, during which it would run still more often.
  */
 export function isBusy(): boolean {
   return isOverloaded() || shares.reduce((sum, share) => sum + share, 0) / SAMPLES.all > BUSY_SHARE;

@@ -17,8 +17,8 @@
  *   unless it `awaitsChildrenItself`.
  * - No operation ends before the containers that it has suspended run again, or its result says why they do
  *   not.
- * - The runner holds the lock of a volume only to mount it. Containers start and stop while an operation
- *   runs.
+ * - The runner holds the lock of a volume only to mount or unmount it. Containers start and stop while an
+ *   operation runs.
  */
 import type { Ctx } from '../context.js';
 import { hasCode, AppError, isTemporary } from '../errors.js';
@@ -29,6 +29,7 @@ import { quote, withoutRepeats } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
 import { records, type OperationRecord, type Reservation } from '../cluster/state/records.js';
 import { type Entry, type State, putEntries } from '../cluster/state/state.js';
+import { isHeldByOperation } from '../volumes/records/volume.js';
 import type { VolumeKey, VolumeRecords } from '../volumes/records/volume-records.js';
 import { ReservedError } from '../volumes/volume-errors.js';
 import { awaitParent, ChildOperations, follow } from './children.js';
@@ -217,6 +218,10 @@ class Run {
     if (ending !== 'succeeded') await this.#undo(ctx, operation);
     const hasProblems = await this.#settleContainers(ctx, operation);
     await this.#deps.localRequests.remove(operation.id);
+    const held = operation.volumes.filter(({ name }) => {
+      const volume = this.#deps.records.readableVolume(name);
+      return volume !== null && isHeldByOperation(volume, node);
+    });
     const ended = await operations.end(
       ctx,
       operation,
@@ -230,7 +235,16 @@ class Run {
         actorId: subject,
         attributes: { kind, error },
       });
+    await this.#letGo(ctx, held);
     return ended;
+  }
+
+  /** Unmounts the volumes that only the operation has kept mounted: another host may wait for them. */
+  async #letGo(ctx: Ctx, volumes: readonly VolumeKey[]): Promise<void> {
+    for (const { name } of volumes)
+      await this.#deps.converge(ctx, name).catch((err: unknown) => {
+        ctx.log.info({ volume: name, err }, 'cannot unmount the volume after its operation yet: retrying');
+      });
   }
 
   /**

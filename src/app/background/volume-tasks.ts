@@ -68,7 +68,7 @@ export class VolumeTasks {
       // These visit each volume, and no mount needs them.
       this.#repeat(pace.repairs, never, [retryVolumes], { canWait: true }),
       this.#untilEngineAnswers().then(() =>
-        this.#repeat(pace.searches, isIdle, this.#searches(), { canWait: true }),
+        this.#repeat(pace.searches, () => isIdle() || isBusy(), this.#searches(), { canWait: true }),
       ),
     ]);
   }
@@ -80,11 +80,10 @@ export class VolumeTasks {
     // Writes from another host do not count as a change on this one, so check for served volumes too.
     const isUnused = () => isIdle() && !upkeep.isServing();
     this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
-    // These two visit each volume. An operation that keeps the process busy may need its volumes to grow.
-    const canCheckWait = () => isUnused() || isBusy();
-    const canMeasurementWait = () => isIdle() || isOverloaded();
-    this.#startCheck(pace.checks, canCheckWait, () => upkeep.checkBackingFiles(ctx));
-    this.#startCheck(pace.measurements, canMeasurementWait, () => this.#measure());
+    // These two visit each volume.
+    const orOverloaded = (isSlow: () => boolean) => () => isSlow() || isOverloaded();
+    this.#startCheck(pace.checks, orOverloaded(isUnused), () => upkeep.checkBackingFiles(ctx));
+    this.#startCheck(pace.measurements, orOverloaded(isIdle), () => this.#measure());
     // This check answers from memory while no container waits.
     this.#startCheck(pace.checks, never, () => waiting.check(ctx));
   }
@@ -210,7 +209,7 @@ export class VolumeTasks {
         hasFailed = true;
       }
     };
-    const isSlow = () => isIdle() || (canWait && isBusy() && !hasFailed);
+    const isSlow = () => isIdle() || (canWait && isOverloaded() && !hasFailed);
     return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle: isSlow, run });
   }
 

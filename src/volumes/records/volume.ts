@@ -128,11 +128,6 @@ export function isHeldByOperation({ reservation }: VolumeRecord, node: string): 
   return reservation?.hold === 'mounted' && reservation.node === node;
 }
 
-/** True while an operation of this host writes the files of the volume, so that no container can have it. */
-export function isBeingFilled(volume: VolumeRecord, node: string): boolean {
-  return volume.populating !== undefined && isHeldByOperation(volume, node);
-}
-
 /** True if an operation has the data for itself, so that nothing else may open or change it. */
 export function isHeldExclusively({ reservation }: VolumeRecord): boolean {
   return reservation?.hold === 'exclusive';

@@ -8,7 +8,8 @@ import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { findReplacedFile } from './data-problems.js';
 import type { ConnectedDeps } from '../connected-deps.js';
-import { isBeingFilled, isStoredOn, replicaOf } from '../records/volume.js';
+import { isStoredOn, replicaOf } from '../records/volume.js';
+import { isLeftToOperation } from '../upkeep/urgency.js';
 
 /** Watches and guards the backing files of the volumes that this host stores. */
 export class BackingFileWatch {
@@ -110,8 +111,7 @@ export class BackingFileWatch {
    */
   async #isEndangered(volume: VolumeRecord): Promise<boolean> {
     const { node, work } = this.#deps;
-    // The first mount of a container verifies the file of a volume that was filled.
-    if (!isStoredOn(volume, node) || isBeingFilled(volume, node)) return false;
+    if (!isStoredOn(volume, node) || isLeftToOperation(this.#deps, volume)) return false;
     const problem = await findReplacedFile(this.#deps, volume);
     // The regular check knows more: whether containers still use another file.
     if (problem !== null && !work.problems.has(volume.name))

@@ -11,7 +11,6 @@ import { WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import {
   activeReplica,
-  isBeingFilled,
   isControlledBy,
   isHeldByOperation,
   isRestoring,
@@ -33,7 +32,7 @@ import {
 import { stopHiddenWrites } from './hidden-writes.js';
 import { removeLeftovers } from './leftovers.js';
 import { correctCounts } from './recount.js';
-import { isUrgentAtStart, urgentAfter } from './urgency.js';
+import { isLeftToOperation, isUrgentAtStart, urgentAfter } from './urgency.js';
 
 const UNMOUNT_MS = 2000;
 /** This pause lets the engine finish what has caused an event, for example a restart of the container. */
@@ -72,7 +71,7 @@ export class Upkeep {
   /**
    * Applies the requested state of the volumes. If that fails for a volume, its Status shows why.
    * @param which `changed` leaves out settled volumes, except for one, round-robin, in case a change has gone
-   * unnoticed. It also leaves out those that an operation fills, which converges them before each step.
+   * unnoticed. It also leaves out those of `isLeftToOperation`.
    */
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
@@ -87,7 +86,7 @@ export class Upkeep {
     const settled = ordered.filter(({ name }) => work.changes.isSettled(name));
     const sampled = settled[this.#round++ % settled.length];
     const canWait = async (volume: VolumeRecord) =>
-      isBeingFilled(volume, node) || (volume !== sampled && (await this.#isSettled(ctx, volume)));
+      isLeftToOperation(this.#deps, volume) || (volume !== sampled && (await this.#isSettled(ctx, volume)));
     const check = async (volume: VolumeRecord) => {
       if (ctx.signal.aborted || (which === 'changed' && (await canWait(volume)))) return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
@@ -207,6 +206,11 @@ export class Upkeep {
       devices = new Set(await access.list(true));
       for (const name of names) queue.add(name);
     };
+    // No check follows this host's own removal of a record, and the next volume can have the same name.
+    records.onOwnWrite(() => {
+      for (const name of work.problems.keys())
+        if (attempt(() => records.volume(name)) === null) work.forget(name);
+    });
     records.onRequest((names) => {
       reconcile(names).catch((err: unknown) => {
         ctx.log.warn({ err }, 'cannot apply a change of the records now: retrying at the next regular check');

@@ -1,8 +1,13 @@
-/** Finds the volumes that must not wait for the next regular check, because others wait for them. */
+/**
+ * Finds the volumes that must not wait for the next regular check, because others wait for them, and those
+ * that can wait longer.
+ */
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import { roleInEvent } from '../../docker/container-labels.js';
+import { isBusy } from '../../lib/overload.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { hasOutdatedAddress } from '../converge/wanted.js';
+import type { ConnectedDeps } from '../connected-deps.js';
 import type { VolumeDeps } from '../deps.js';
 import { isInCutover } from '../records/moving.js';
 import { isRestoring, isStoredOn } from '../records/volume.js';
@@ -55,4 +60,16 @@ export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean
   if (counts.total(volume.id) > 0 && isStoredOn(volume, node)) return true;
   if (volume.status !== 'ready' || isRestoring(volume) || isInCutover(volume)) return true;
   return records.isAttachedElsewhere(volume.id, node) || hasOutdatedAddress(deps, volume);
+}
+
+/**
+ * True if the regular checks leave the volume out, because they would prolong the operation that has it and
+ * keeps this process busy. A volume with a problem needs their retries, and a target in use their restart.
+ */
+export function isLeftToOperation(deps: ConnectedDeps, volume: VolumeRecord): boolean {
+  const { converger, node, records, work } = deps;
+  const { id, name, reservation } = volume;
+  if (reservation?.node !== node || !isStoredOn(volume, node) || !isBusy()) return false;
+  const isServed = records.isAttachedElsewhere(id, node) || converger.using.accessOf(id) === 'iscsi';
+  return !isServed && !work.problems.has(name);
 }

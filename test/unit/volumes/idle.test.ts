@@ -49,6 +49,13 @@ afterEach(async () => {
   await host.close();
 });
 
+it('the problem of a volume ends with its record, also if this host removes that', async () => {
+  const { deps, work } = plugin;
+  work.problems.set('db', { text: 'its data is lost', isLost: true });
+  await plugin.call(() => deps.records.delete(ctx, deps.records.volume('db'), true));
+  expect(work.problems.has('db')).toBe(false);
+});
+
 it('a target falls asleep after VSM_IDLE, and mounts on its own host do not wake it', async () => {
   await checkAfter(IDLE_MS / 2);
   expect(isAsleep()).toBe(false);

@@ -125,6 +125,13 @@ it('imports several volumes, and touches only the containers that need them', as
   });
 });
 
+it('frees an imported volume that no running container has, without waiting for a check', async () => {
+  const host = await start();
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'succeeded' });
+  const { records } = host.plugin('one').deps;
+  await expect.poll(() => records.usedBy(records.volume('shop_files')!)).toBeUndefined();
+});
+
 it('keeps the own files of each replaced container, and refuses large ones before anything stops', async () => {
   const host = await start();
   const containerOf = (name: string) => host.engine.containers.get(name)!;

@@ -9,6 +9,7 @@ import type { Ctx } from '../../../../src/context.js';
 import { parseInspection } from '../../../../src/docker/shapes.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import * as overload from '../../../../src/lib/overload.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
@@ -133,7 +134,7 @@ it('creates a volume that nobody can use until it is complete', async () => {
   await expect(cluster.begin('copy')).rejects.toThrow('volume copy already exists');
 });
 
-it('the regular check leaves a volume alone only while it is being filled', async () => {
+it('the regular check leaves the volume of an operation alone only in a busy process, and if it has no problem', async () => {
   const cluster = await PopulatingCluster.start();
   const holding = cluster.hold();
   const operation = await cluster.begin('copy');
@@ -144,7 +145,11 @@ it('the regular check leaves a volume alone only while it is being filled', asyn
       await upkeep.reconcile(ctx, 'changed');
       return converge.mock.calls.map(([, name]) => name);
     });
+  expect(await findChecked()).toContain('copy');
+  using _busy = vi.spyOn(overload, 'isBusy').mockReturnValue(true);
   expect(await findChecked()).toEqual(['db']);
+  cluster.plugin('one').work.problems.set('copy', { text: 'its mount has failed' });
+  expect(await findChecked()).toContain('copy');
   goOn();
   await cluster.ended(operation);
   expect(await findChecked()).toContain('copy');
