@@ -7,6 +7,7 @@ import { openebs, openebsOk } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import { closeAll } from '../../support/forming.js';
+import { GIB, measureImage, STATE } from '../../support/instant-pool.js';
 import type { LabHost } from '../../support/lab.js';
 import {
   changeFiles,
@@ -46,18 +47,31 @@ async function unprotect(host: LabHost): Promise<void> {
   await typeOk(host, steps.join('\n').replace('project unprotect shop', '$& --yes'));
 }
 
+/** Lets the pool `instant` grow for a file, and deletes that. Returns what its image took before. */
+async function leavePeak(host: LabHost): Promise<number> {
+  const before = (await measureImage(host)).allocatedBytes;
+  await host.shellOk(`fallocate -l 2G ${STATE}/pools/instant/peak`);
+  await waitFor('the image has grown', async () => (await measureImage(host)).allocatedBytes > before + GIB);
+  await host.shellOk(`rm ${STATE}/pools/instant/peak`);
+  return before;
+}
+
 describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) => {
   const step = createSequence();
   const hosts: LabHost[] = [];
   let one: LabHost;
   let two: LabHost;
   let life: Life;
+  let bytesBeforePeak: number;
+  // The first build has made no pool by itself.
+  const hasGrowingPool = commit !== releasedCommits[0];
 
   beforeAll(async () => {
     ({ one, two } = await startLifeHosts(commit));
     hosts.push(one, two);
     await formCluster({ one, two });
     life = await live({ one, two });
+    if (hasGrowingPool) bytesBeforePeak = await leavePeak(one);
   }, 2 * BUILD_MS);
   afterAll(() => closeAll(hosts));
 
@@ -117,6 +131,13 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
         await expectVolume(volume, volume, host);
     expect(await shopFiles()).toBe(expected('shop'));
   });
+
+  if (hasGrowingPool)
+    step('the pool that the old build has made gives the space of a peak back', async () => {
+      const isBack = async () => (await measureImage(one)).allocatedBytes < bytesBeforePeak + GIB;
+      await waitFor('the disk has its space back', isBack, { everyMs: 1000 });
+      expect(await shopFiles()).toBe(expected('shop'));
+    });
 
   step('a volume comes back from the trash, and volumes roll back to their snapshots', async () => {
     await openebsOk(one, 'volume restore gone');
