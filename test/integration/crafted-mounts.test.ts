@@ -3,7 +3,7 @@
  * system. Loop devices, no engine.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
@@ -106,7 +106,10 @@ it('a link that appears on the device after the mount does not change where the 
   swapData(mountpoint);
   expect(readdirSync(data)).toEqual(['own']);
   // Only the pin prevents it.
-  run('umount', mountPathsOf(mountpoint).pin);
+  const { pin } = mountPathsOf(mountpoint);
+  run('umount', pin);
+  // This also ends the copies of the pin in the namespaces that other tests have made meanwhile.
+  rmdirSync(pin);
   run('mount', '-o', 'remount', mountpoint);
   expect(readdirSync(data)).toEqual(['secret']);
 });
