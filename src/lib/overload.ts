@@ -6,6 +6,7 @@
  * It measures how late a timer is, because that shows each cause: a quota, a busy host, a virtual machine
  * without credits, and the process's own backlog. Leases and the hold of writers do not use this clock.
  */
+import { performance as nodePerformance } from 'node:perf_hooks';
 import { pollUntil } from './poll.js';
 import { sleep, whenAborted } from './sleep.js';
 
@@ -42,9 +43,9 @@ const holds = new Set<AbortSignal>();
 export async function watchOverload(signal: AbortSignal): Promise<void> {
   isWatching = true;
   while (!signal.aborted) {
-    const [sinceMs, use] = [performance.now(), performance.eventLoopUtilization()];
+    const [sinceMs, use] = [performance.now(), nodePerformance.eventLoopUtilization()];
     await sleep(SAMPLE_MS, signal);
-    shares = [...shares, performance.eventLoopUtilization(use).utilization].slice(-SAMPLES.all);
+    shares = [...shares, nodePerformance.eventLoopUtilization(use).utilization].slice(-SAMPLES.all);
     const tookMs = performance.now() - sinceMs;
     const lateMs = Math.max(0, tookMs - SAMPLE_MS);
     wereLate = [...wereLate, lateMs > LATE_MS].slice(-SAMPLES.all);

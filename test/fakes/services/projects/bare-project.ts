@@ -59,6 +59,7 @@ export class BareProject {
         volume,
         readableVolume: volume,
         fetch: (_ctx, name) => Promise.resolve(volume(name)),
+        fetchRecord: (_ctx, name) => Promise.resolve(volume(name)),
         usedBy: ({ id }) => this.usedBy.get(id),
         nodeName: (node) => node,
       }),
