@@ -1,13 +1,12 @@
 /**
  * A host gets nothing but the plugin, from a real registry. It has neither Node nor this source code.
- * test/campaign/install has upgrades, removals and the release archive.
  */
 import { expect, onTestFinished, test } from 'vitest';
-import { startLabHost } from '../support/lab.js';
-import { registryName, registryStorage, startRegistry } from '../support/lab-seed.js';
-import { DOCKER_ALONE, typeOk } from '../support/new-user.js';
-import { blockOf } from '../support/pages.js';
-import { inside } from '../support/product.js';
+import { startLabHost } from '../../support/lab.js';
+import { registryName, registryStorage, startRegistry } from '../../support/lab-seed.js';
+import { DOCKER_ALONE, typeOk } from '../../support/new-user.js';
+import { blockOf } from '../../support/pages.js';
+import { inside } from '../../support/product.js';
 
 test('the first commands of README.md install the plugin with its command, and use a volume', async () => {
   const storage = await registryStorage((name) => startLabHost({ name, images: false }));
