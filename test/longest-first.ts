@@ -16,12 +16,11 @@ const LONGEST = [
   'integration/hanging-disk.test.ts',
   'contract/registry-backend.test.ts',
   'contract/etcd-faults.test.ts',
-  // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is
+  // This one does not need the engine data with the plugin (support/lab-seed.ts), so it runs while that is
   // made.
-  'quick/install.test.ts',
+  'quick/access.test.ts',
   'quick/cluster.test.ts',
   'quick/protection.test.ts',
-  'quick/access.test.ts',
   'quick/volumes.test.ts',
   'quick/snapshots.test.ts',
   'quick/data.test.ts',

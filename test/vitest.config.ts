@@ -65,8 +65,8 @@ export default defineConfig({
           ...hosts,
           name: 'quick',
           include: ['test/quick/**/*.test.ts'],
-          // The import of the plugin's image takes a tenth of the time. The test of the installation covers
-          // it, and so does the campaign.
+          // The import of the plugin's image takes a tenth of the time. `make up` covers it, and so does
+          // the campaign.
           env: { LAB_OWN_IMAGE: 'imported' },
           setupFiles: ['test/support/wait-for-build.ts'],
           maxWorkers,

@@ -129,6 +129,7 @@ const allCases = (...projects: string[]): Step => ({
 
 /** Other input in each run. The names of the tests contain the seed. */
 const longFuzzing = {
+  EXHAUSTIVE: '1',
   FUZZ_TIMES: '100',
   FUZZ_SEED: String(Date.now()),
 };

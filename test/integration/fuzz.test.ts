@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { exec, type Result } from '../support/exec.js';
 import { buildSanitized, fuzzFolder, rolesFolder, whyNoSanitizers } from '../support/sanitizers.js';
-import { isExhaustive } from '../support/exhaustive.js';
+import { isExhaustive, sampleOf } from '../support/exhaustive.js';
 
 /** A change of the product's code that a fuzzer must notice. */
 interface PlantedBug {
@@ -129,6 +129,7 @@ const FIXED_SEED = '1';
 const seed = process.env['FUZZ_SEED'] ?? FIXED_SEED;
 const times = Number(process.env['FUZZ_TIMES'] ?? '1');
 const timeoutMs = 80_000 + times * 3000;
+const chosen = sampleOf(fuzzers);
 const scratch = mkdtempSync(join(tmpdir(), 'fuzz-'));
 const skipReason = whyNoSanitizers();
 if (skipReason !== null) console.warn(`skipping the fuzz tests: ${skipReason}`);
@@ -158,7 +159,7 @@ function plant({ file, right, wrong }: PlantedBug): string {
   return sources;
 }
 
-describe.skipIf(skipReason !== null).each(fuzzers)('the fuzzer $name', { timeout: timeoutMs }, (fuzzer) => {
+describe.skipIf(skipReason !== null).each(chosen)('the fuzzer $name', { timeout: timeoutMs }, (fuzzer) => {
   it(`finds no defect with FUZZ_SEED=${seed} FUZZ_TIMES=${String(times)}`, async () => {
     const program = await build(fuzzer, rolesFolder);
     const { code, stdout, stderr } = await run(program, seed, fuzzer.cases * times);

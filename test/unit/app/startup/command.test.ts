@@ -1,4 +1,4 @@
-/** How the plugin puts `docker openebs` on its host. quick/install.test.ts runs the result. */
+/** How the plugin puts `docker openebs` on its host. campaign/install runs the result. */
 import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Sandbox } from '../../../../src/registrator/policies/sandbox.js';
-import { isExhaustive } from '../../../support/exhaustive.js';
+import { furtherTest, isExhaustive } from '../../../support/exhaustive.js';
 
 let sandbox: Sandbox;
 
@@ -77,7 +77,7 @@ describe('the sandbox of policies', () => {
     expect(await result('return { ok: object.name }')).toEqual({ ok: 'web' });
   });
 
-  it('frees the memory of policies that keep too much in their variables', async () => {
+  furtherTest('frees the memory of policies that keep too much in their variables', async () => {
     const source = 'const all = []; export const container = () => all.push("x".repeat(4e6) + all.length)';
     const kept: unknown[] = [];
     for (let count = 0; count < 60; count += 1) kept.push(await run(source));
