@@ -253,7 +253,8 @@ test('measures lookups of a thousand volumes while etcd is paused', async () => 
       yardstick: `fixed; median ${median(times).toFixed(2)} ms, including the connection`,
     });
   }
-  // Right after these calls, it depends on when V8 has last collected. An idle plugin does that by itself.
-  await sleep(sized(45_000, 0));
+  // Right after these calls, it depends on when V8 has last collected. The plugin does that by itself, once
+  // its regular tasks have slowed down (45 s), after a whole period without work (lib/return-memory.ts).
+  await sleep(sized(90_000, 0));
   atMost('plugin memory, 1,000 volumes', await pluginRssMb(), { goal: 200, unit: 'MB', yardstick: 'fixed' });
 });
