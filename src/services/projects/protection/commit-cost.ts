@@ -4,14 +4,14 @@ import type { Core } from '../../core.js';
 
 const COSTS = {
   local:
-    'a database does about 80 % of its present transactions or more, and half in a pool on ext4 with slow flushes',
+    'a database does about 90 % of its present transactions or more, and half in a pool on ext4 with slow flushes',
   replicated: 'each commit waits for three hosts. A database does about a fifth of its present transactions',
   ceph: 'each commit waits for Ceph and the network. A database is usually much slower than on a local disk',
 };
 
 export const COST_IN_IMAGE =
   "a database's commit needs 2 flushes of the disk instead of 1, and up to 4 after a snapshot. One that appends needs 7 instead of 2. " +
-  'Expect 40 to 60 % of the present transactions, and less on a disk with slow flushes';
+  'Expect 50 to 65 % of the present transactions, and less on a disk with slow flushes';
 
 /** Returns the sentence for data that comes from a plain directory into this pool. */
 export async function commitCostIn(

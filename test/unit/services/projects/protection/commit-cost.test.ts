@@ -10,9 +10,9 @@ import { commitCostIn } from '../../../../../src/services/projects/protection/co
 import { stub } from '../../../../support/stub.js';
 
 it.each([
-  ['default', 'about 80 %'],
-  ['device', 'about 80 %'],
-  ['image', '40 to 60 %'],
+  ['default', 'about 90 %'],
+  ['device', 'about 90 %'],
+  ['image', '50 to 65 %'],
   ['replicated', 'about a fifth'],
   ['ceph', 'waits for Ceph'],
 ])('says for the pool %s what the page of costs says', async (pool, figure) => {
