@@ -223,7 +223,7 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
       FEW_ROUNDS,
     );
     const find = `docker openebs backup find -p ${size} --path files/1/aaa`;
-    await time('backup find', find, await reading('find', `${folder}/aaa`), FEW_ROUNDS);
+    await time('backup find', find, await reading('find', `${folder}/aaa`), ROUNDS);
     const whole = `${plain} restore latest --sparse --target /var/lib/restored; sync -f /var/lib/restored`;
     const restoringAll = goalOf('restic restore and compose up', (await resticMs(whole)) + updateMs, 2, 2);
     await project.run('rm -r /var/lib/restored');
@@ -235,6 +235,8 @@ describe.each(hasLongFigures ? [SMALL, LARGE] : [SMALL])('a $size project', (sha
 
   test('the dashboard', TEST, async () => {
     const dashboard = await startDashboard(host);
+    // The speed of a shared machine may have changed in the minutes since the lists.
+    listing = goalOf('compose ps', await plainMs('docker compose ps', LIST_ROUNDS), 2);
     const get = (call: string, query = `project=${size}&host=${host.name}`) =>
       `curl -sSf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' '${dashboard.origin}/api/${call}?${query}'`;
     // Without a change of the records, it answers a repeated call from memory.
