@@ -19,7 +19,7 @@ import {
   replicaOn,
 } from '../records/volume.js';
 import type { ConnectedDeps } from '../connected-deps.js';
-import { BackingFileWatch } from '../storing/backing-file-watch.js';
+import { BackingFileWatch } from './backing-file-watch.js';
 import { isDuplicateNode } from '../volume-errors.js';
 import {
   isAtRest,

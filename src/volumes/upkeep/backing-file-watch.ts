@@ -6,10 +6,10 @@ import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { hasCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import { findReplacedFile } from './data-problems.js';
+import { findReplacedFile } from '../storing/data-problems.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { isStoredOn, replicaOf } from '../records/volume.js';
-import { isLeftToOperation } from '../upkeep/urgency.js';
+import { isLeftToOperation } from './urgency.js';
 
 /** Watches and guards the backing files of the volumes that this host stores. */
 export class BackingFileWatch {
