@@ -451,7 +451,7 @@ export class ObservedObjects {
       query.last = isRunning(object) && text.length <= MAX_KEPT_CHARS ? compress(text) : null;
       query.related = [imageIdOf(object), networkOwnerOf(object)];
     }
-    this.#requestRelated(id);
+    if (kind === 'container' || kind === 'image') this.#requestRelated(id);
     const round = this.#reportRounds;
     // Clear the digest before the call: a listener that fails may have processed part of the object.
     query.digest = '';
