@@ -171,16 +171,19 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
 }
 
 async function compareWithQemu(job: Job, condition = ''): Promise<void> {
-  // They take turns, for about a second each, because the speed of a machine changes within seconds.
-  const [ours, theirs]: [number[], number[]] = [[], []];
-  for (let round = 0; round < sized(5, 1); round += 1) {
-    ours.push(await fio(host, 'fio', job, 1));
-    theirs.push(await qemuBench(job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10)));
+  // The speed of a machine changes within seconds. So they take turns, for about a second each, and each of
+  // our rounds is compared only with the one after it.
+  const [ours, shares]: [number[], number[]] = [[], []];
+  for (let round = 0; round < ROUNDS; round += 1) {
+    const rate = await fio(host, 'fio', job, 1);
+    ours.push(rate);
+    shares.push(rate / (await qemuBench(job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10))));
   }
+  const theirs = median(ours) / median(shares);
   atLeast(`iSCSI: ${nameOf(job)}${condition}`, median(ours), {
-    goal: 0.6 * median(theirs),
+    goal: 0.6 * theirs,
     unit: unitOf(job),
-    yardstick: `60 % of qemu-img bench (${median(theirs).toFixed(0)})`,
+    yardstick: `60 % of qemu-img bench (${theirs.toFixed(0)})`,
   });
 }
 
@@ -253,8 +256,8 @@ test('measures lookups of a thousand volumes while etcd is paused', async () => 
       yardstick: `fixed; median ${median(times).toFixed(2)} ms, including the connection`,
     });
   }
-  // Right after these calls, it depends on when V8 has last collected. The plugin does that by itself, once
-  // its regular tasks have slowed down (45 s), after a whole period without work (lib/return-memory.ts).
+  // Right after these calls, it depends on when V8 has last collected. The plugin does that by itself
+  // (lib/return-memory.ts), although it now retries the registration of each volume.
   await sleep(sized(90_000, 0));
   atMost('plugin memory, 1,000 volumes', await pluginRssMb(), { goal: 200, unit: 'MB', yardstick: 'fixed' });
 });
