@@ -6,6 +6,7 @@
  */
 import type { Ctx } from '../context.js';
 import { composeProjectOf, type InspectImage, isOwnContainer, PROJECT_LABEL } from './container-labels.js';
+import { forEachConcurrently } from '../lib/concurrently.js';
 import type { JsonObject } from '../lib/json.js';
 import type { EngineInfo } from './about-engine.js';
 import type { ShellCommand } from './container-commands.js';
@@ -354,13 +355,29 @@ function inspectEachImageOnce(ctx: Ctx, client: DockerClient): InspectImage {
   };
 }
 
+/** Each inspection has a connection of its own, and a host can have a thousand containers. */
+const INSPECTIONS_AT_ONCE = 8;
+
+/** Inspects containers side by side. The result has their order, without those that are gone. */
+export async function inspectContainers(
+  ctx: Ctx,
+  client: DockerClient,
+  ids: readonly string[],
+): Promise<Container[]> {
+  const inspected = new Map<string, Container | null>();
+  await forEachConcurrently(ids, INSPECTIONS_AT_ONCE, async (id) => {
+    inspected.set(id, await client.inspect(ctx, 'containers', id));
+  });
+  return ids.flatMap((id) => inspected.get(id) ?? []);
+}
+
 async function inspectRunning(
   ctx: Ctx,
   client: DockerClient,
   listed: readonly ContainerSummary[],
 ): Promise<Container[]> {
-  const inspected = await Promise.all(listed.map(({ Id }) => client.inspect(ctx, 'containers', Id)));
-  return inspected.flatMap((one) => (one?.State.Running === true ? [one] : []));
+  const ids = listed.map(({ Id }) => Id);
+  return (await inspectContainers(ctx, client, ids)).filter(({ State }) => State.Running);
 }
 
 function volumeBoundBy({ pathMounts }: DockerClient, { Source, Type }: Mount): string | undefined {

@@ -1,6 +1,6 @@
 /** Finds and removes the containers and networks of a Compose project in any engine. */
 import type { Ctx } from '../context.js';
-import { type DockerClient, projectFilter } from './client.js';
+import { type DockerClient, inspectContainers, projectFilter } from './client.js';
 import { type ComposeSource, composeSourceOf, HOME_LABEL } from './compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { isTransient, serviceOf } from './container-spec.js';
@@ -90,11 +90,8 @@ async function inspectListed(
   engine: DockerClient,
   listed: readonly ContainerSummary[],
 ): Promise<Container[]> {
-  const members: Container[] = [];
-  for (const { Id } of listed) {
-    const inspected = await engine.inspect(ctx, 'containers', Id);
-    if (inspected !== null) members.push(inspected);
-  }
+  const ids = listed.map(({ Id }) => Id);
+  const members = await inspectContainers(ctx, engine, ids);
   const createdMs = ({ Created }: Container) => Date.parse(Created);
   return members.toSorted((one, other) => createdMs(one) - createdMs(other));
 }

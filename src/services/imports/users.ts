@@ -4,7 +4,7 @@
  * volume.
  */
 import type { Ctx } from '../../context.js';
-import type { DockerClient } from '../../docker/client.js';
+import { type DockerClient, inspectContainers } from '../../docker/client.js';
 import { mountsOf, usedContainersOf } from '../../docker/container-spec.js';
 import { restartBlockerOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
@@ -52,12 +52,9 @@ export async function inspectUsers(
   engine: DockerClient,
   isUser: (container: Container) => boolean,
 ): Promise<HostContainers> {
-  const all: Container[] = [];
-  for (const { id } of await engine.userContainers(ctx)) {
-    const inspected = await engine.inspect(ctx, 'containers', id);
-    // A job of an earlier process may still have a local volume.
-    if (inspected !== null && !isOwnContainer(inspected)) all.push(inspected);
-  }
+  const ids = (await engine.userContainers(ctx)).map(({ id }) => id);
+  // A job of an earlier process may still have a local volume.
+  const all = (await inspectContainers(ctx, engine, ids)).filter((one) => !isOwnContainer(one));
   const users = withDependants(all.filter(isUser), all);
   return { users, others: all.filter((one) => !users.includes(one)) };
 }

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { inNetworkOf } from '../../dataplane/network-namespace.js';
+import { inspectContainers } from '../../docker/client.js';
 import { isOwnContainer, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { endpointsOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
@@ -51,8 +52,8 @@ export async function usersOf(
     const endpoint = one.NetworkSettings.Networks[network];
     return endpoint !== undefined && isWanted(endpoint) && !isOwnContainer(one);
   });
-  const inspected = await Promise.all(listed.map(({ Id }) => engine.inspect(ctx, 'containers', Id)));
-  return inspected.flatMap((one) => one ?? []);
+  const ids = listed.map(({ Id }) => Id);
+  return inspectContainers(ctx, engine, ids);
 }
 
 /** Returns null if the engine has neither such a network nor containers for it. */
@@ -152,10 +153,9 @@ export async function disconnectedFrom(
   network: string,
 ): Promise<Container[]> {
   const due = (await file.read()).disconnected.filter((one) => one.network === network);
-  const found = await Promise.all(due.map(({ container }) => engine.inspect(ctx, 'containers', container)));
-  return found.flatMap((one) =>
-    one?.State.Running && !(network in one.NetworkSettings.Networks) ? one : [],
-  );
+  const ids = due.map(({ container }) => container);
+  const found = await inspectContainers(ctx, engine, ids);
+  return found.filter((one) => one.State.Running && !(network in one.NetworkSettings.Networks));
 }
 
 /** `reconnect` brings them back, also after a crash. */
