@@ -17,13 +17,12 @@ import { AppError, isTemporary } from '../../errors.js';
 import { syncPath } from '../../lib/files.js';
 import { sleep } from '../../lib/sleep.js';
 import { plain } from '../../lib/text.js';
-import { hidingPlaceOf, makeHidingPlace, renameDirectory } from './renames.js';
+import { hidingPlaceOf, makeHidingPlace, openPrivateDirectory, renameDirectory } from './renames.js';
 import {
   ANY_CHANGE,
   CHANGED,
   IF_SAME,
   INSPECT,
-  IN_PARENT,
   IN_VOLUMES,
   MISSING,
   ON_PAIR,
@@ -339,11 +338,18 @@ export class JobDirectories implements Directories {
   }
 
   create(ctx: Ctx, directory: string): Promise<void> {
-    return this.#inParent(ctx, `create ${directory}`, '[ ! -L "$1" ]; mkdir -p -m 700 "$1"', directory);
+    return this.#disk.access(ctx, 'create', directory, async ({ root }) => {
+      await (await openPrivateDirectory(directory, root)).close();
+    });
   }
 
-  discard(ctx: Ctx, directory: string): Promise<void> {
-    return this.#inParent(ctx, `delete ${directory}`, 'rm -rf --one-file-system "$1"', directory);
+  async discard(ctx: Ctx, directory: string): Promise<void> {
+    const end = await this.#run(ctx, {
+      command: ['sh', '-ec', 'rm -rf --one-file-system "$parent/$1"', 'import', path.basename(directory)],
+      mounts: [{ source: path.dirname(directory), target: '/parent', isReadOnly: false }],
+      capabilities: ['DAC_OVERRIDE', 'FOWNER'],
+    });
+    if (end.code !== 0) throw failure(`cannot delete ${directory}`, end);
   }
 
   hidingPlaceOf(ctx: Ctx, directory: string): Promise<string> {
@@ -392,16 +398,6 @@ export class JobDirectories implements Directories {
       capabilities: ['DAC_OVERRIDE'],
       isUrgent: true,
     });
-  }
-
-  /** Runs a script whose argument is this path. */
-  async #inParent(ctx: Ctx, what: string, script: string, directory: string): Promise<void> {
-    const end = await this.#run(ctx, {
-      command: ['sh', '-ec', `${IN_PARENT}; ${script}`, 'import', path.basename(directory)],
-      mounts: [{ source: path.dirname(directory), target: '/parent', isReadOnly: false }],
-      capabilities: ['DAC_OVERRIDE', 'FOWNER'],
-    });
-    if (end.code !== 0) throw failure(`cannot ${what}`, end);
   }
 
   async #runIfSame(

@@ -18,10 +18,12 @@ import { checkSuccessors } from '../../docker/own-files.js';
 import { saveContainer } from '../../docker/saved-container.js';
 import type { Container } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { few, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Core } from '../core.js';
+import { AT_ONCE } from './copies.js';
 import { type Comparison, type CopyPair, type Directories, markTime } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
 import { inspectUsers, RecreatedUsers, replacedAmong, saveAll } from './users.js';
@@ -107,10 +109,18 @@ export class Export {
 
   async replaceVolumes(ctx: Ctx): Promise<void> {
     await this.#operation.release(ctx);
-    for (const one of this.#plan.conversions) {
-      await this.#switch(ctx, one);
-      await failPoint('after export has switched a volume');
-    }
+    const { conversions } = this.#plan;
+    const replaceAll = () =>
+      forEachConcurrently(conversions, AT_ONCE, async (one) => {
+        if (one.path !== undefined) await this.#returnToPath(ctx, one, one.path);
+        await this.#removeVolume(ctx, one);
+        if (one.path === undefined) await this.#returnToName(ctx, one);
+        await failPoint('after export has switched a volume');
+      });
+    const local = conversions.findLast((one) => one.path === undefined);
+    const renamed = local ? await this.#findCopy(ctx, local) : null;
+    if (renamed === null) return replaceAll();
+    await this.#directories.inSeries(ctx, { read: [], renamed, isUrgent: true }, replaceAll);
   }
 
   /** Call it only before the point of no return. */
@@ -231,22 +241,29 @@ export class Export {
     await this.#directories.rename(ctx, { from: pair.to, to: this.#copyOf(one) });
   }
 
-  async #switch(ctx: Ctx, one: Exported): Promise<void> {
-    const { engine, pathMounts, records } = this.#core;
-    const to = one.path ?? one.volume;
-    if (one.path !== undefined) {
-      await this.#copyAgainIfLost(ctx, one, one.path);
-      await pathMounts.remove(ctx, one.volume);
-      await pathMounts.unguard(ctx, to);
-      await this.#directories.rename(ctx, { from: this.#copyOf(one), to });
-      await pathMounts.returnDisks(ctx, to);
-    }
+  async #returnToPath(ctx: Ctx, one: Exported, to: string): Promise<void> {
+    const { pathMounts } = this.#core;
+    await this.#copyAgainIfLost(ctx, one, to);
+    await pathMounts.remove(ctx, one.volume);
+    await pathMounts.unguard(ctx, to);
+    await this.#directories.rename(ctx, { from: this.#copyOf(one), to });
+    await pathMounts.returnDisks(ctx, to);
+  }
+
+  async #removeVolume(ctx: Ctx, one: Exported): Promise<void> {
+    const { engine, records } = this.#core;
     const record = await records.fetch(ctx, one.volume);
-    if (record?.id === one.id && (await engine.inspect(ctx, 'volumes', one.volume))?.Driver !== 'local') {
-      await records.change(ctx, record, (now) => ({ ...now, isExported: true }));
-      await engine.remove(ctx, 'volumes', one.volume);
-    }
-    const copy = one.path === undefined ? await this.#findCopy(ctx, one) : null;
+    if (record?.id !== one.id || (await engine.inspect(ctx, 'volumes', one.volume))?.Driver === 'local')
+      return;
+    await records.change(ctx, record, (now) => ({ ...now, isExported: true }));
+    await engine.remove(ctx, 'volumes', one.volume);
+  }
+
+  /** Gives the files of the copy to a local volume with the name of the removed one. */
+  async #returnToName(ctx: Ctx, one: Exported): Promise<void> {
+    const { engine } = this.#core;
+    const to = one.volume;
+    const copy = await this.#findCopy(ctx, one);
     if (copy === null) return;
     await engine.create(ctx, 'volumes', to, { Driver: 'local', Labels: one.labels });
     const local = await engine.inspect(ctx, 'volumes', to);

@@ -1,12 +1,13 @@
 /**
- * Renames directories of users, and finds the hidden directory that keeps their originals. A rename stays
- * within one mount, so no job can do it without a mount of the whole file system.
+ * Creates and renames directories of users, and finds the hidden directory that keeps their originals. A
+ * rename stays within one mount, so no job can do it without a mount of the whole file system.
  *
  * Each path is absolute and has no links. `root` is the root directory of the host, as a path in this
  * process.
  */
 import { type FileHandle, lstat, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { MissingSourceError } from '../../dataplane/jobs/jobs.js';
 import { openEntry, pathIn } from '../../dataplane/user-files/open-path.js';
 import { openDirectory } from '../../dataplane/user-files/saved-files.js';
 import { AppError } from '../../errors.js';
@@ -37,19 +38,33 @@ async function mountKeyOf(directory: string, root: string): Promise<string> {
 }
 
 /**
+ * Opens a directory. If it is missing, it is created so that only root can enter it.
+ * @throws MissingSourceError if its parent is missing; `conflict` for a link
+ */
+export async function openPrivateDirectory(directory: string, root: string): Promise<FileHandle> {
+  if (!(await hasParent(directory, root))) throw new MissingSourceError(path.dirname(directory));
+  await using parent = await openDirectory(path.dirname(directory), undefined, root);
+  await mkdir(pathIn(parent, path.basename(directory)), 0o700).catch(unlessExisting);
+  await syncPath(pathIn(parent));
+  return await openDirectory(directory, undefined, root);
+}
+
+/** Ask before `openDirectory`, which would create the parent, also on a disk that is not mounted. */
+async function hasParent(file: string, root: string): Promise<boolean> {
+  return (await unlessMissing(lstat(path.join(root, path.dirname(file))))) !== null;
+}
+
+/**
  * Creates the directory that `hidingPlaceOf` has returned, unless it exists.
  * @throws `conflict` if anybody but root can enter it
  */
 export async function makeHidingPlace(place: string, root: string): Promise<void> {
-  await using parent = await openDirectory(path.dirname(place), undefined, root);
-  await mkdir(pathIn(parent, path.basename(place)), 0o700).catch(unlessExisting);
-  await using handle = await openDirectory(place, undefined, root);
+  await using handle = await openPrivateDirectory(place, root);
   const { mode, uid } = await handle.stat();
   if (uid !== process.geteuid?.() || (mode & 0o077) !== 0)
     throw new AppError('conflict', `others than root can enter ${plain(place)}: move it away`);
   for (const [name, text] of Object.entries(MARKERS))
     await writeFile(pathIn(handle, name), text, { flag: 'wx' }).catch(unlessExisting);
-  await syncPath(pathIn(parent));
 }
 
 function unlessExisting(reason: unknown): void {
@@ -65,8 +80,7 @@ export async function renameDirectory(
   ifTaken: 'replace' | 'skip',
   root: string,
 ): Promise<void> {
-  // Opening it would create it, and `makeHidingPlace` refuses a directory that others can enter.
-  if ((await unlessMissing(lstat(path.join(root, path.dirname(from))))) === null) return;
+  if (!(await hasParent(from, root))) return;
   await using source = await openDirectory(path.dirname(from), undefined, root);
   await using target = await openDirectory(path.dirname(to), undefined, root);
   const isDone = !(await hasEntry(source, from)) || (ifTaken === 'skip' && (await hasEntry(target, to)));

@@ -7,9 +7,8 @@ export const MISSING = 3;
 /** `rmdir` and `mv --no-copy` cannot lose a file. A directory may also be a symbolic link to one. */
 const EXISTS = 'exists() { [ -e "$1" ] || [ -L "$1" ]; }';
 const SYNC = 'for one in "${1%/*}" "${2%/*}" "$volumes"; do [ ! -d "$one" ] || sync "$one"; done';
-/** These make the arguments absolute. */
+/** Makes the arguments absolute. */
 export const IN_VOLUMES = 'set -- "$volumes/$1" "$volumes/$2"';
-export const IN_PARENT = 'set -- "$parent/$1"';
 export const SET_ASIDE = `${EXISTS}
   if exists "$1"; then
     if exists "$2"; then rmdir "$2"; fi

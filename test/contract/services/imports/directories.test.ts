@@ -348,6 +348,22 @@ describe('with real programs', () => {
     expect(synced.splice(0)).toEqual(['/volumes/db: _data', '/volumes/kept:', '/volumes: db kept']);
   });
 
+  it('creates a private directory without a container, but not its parent, and not through a link', async () => {
+    let starts = 0;
+    const host = startReal(undefined, () => (starts += 1));
+    const parent = dirname(host.pathOf('db'));
+    const [created, link, missing] = [join(parent, 'copy'), join(parent, 'link'), join(parent, 'missing')];
+    await host.directories.create(ctx, created);
+    expect([starts, fs.statSync(created).mode & 0o777]).toEqual([0, 0o700]);
+    fs.symlinkSync(created, link);
+    for (const one of [link, join(link, 'inner')])
+      await expect(host.directories.create(ctx, one)).rejects.toMatchObject({ code: 'conflict' });
+    await expect(host.directories.create(ctx, join(missing, 'copy'))).rejects.toMatchObject({
+      code: 'not_found',
+    });
+    expect([fs.readdirSync(created), fs.existsSync(missing)]).toEqual([[], false]);
+  });
+
   it('syncs the list of volumes without a container', async () => {
     let starts = 0;
     const host = startReal(undefined, () => (starts += 1));

@@ -23,7 +23,7 @@ function endingWith(code: number, jobs: Job[] = []): Directories {
 }
 
 const calls: Record<
-  Exclude<keyof Directories, 'inSeries' | 'hidingPlaceOf' | 'hide' | 'rename' | 'syncVolumes'>,
+  Exclude<keyof Directories, 'inSeries' | 'create' | 'hidingPlaceOf' | 'hide' | 'rename' | 'syncVolumes'>,
   (directories: Directories) => Promise<unknown>
 > = {
   inspect: (one) => one.inspect(ctx, '/srv/db'),
@@ -31,7 +31,6 @@ const calls: Record<
   copy,
   compare: (one) => one.compare(ctx, pair, 'times'),
   flush: (one) => one.flush(ctx, '/srv/db'),
-  create: (one) => one.create(ctx, '/srv/db'),
   discard: (one) => one.discard(ctx, '/srv/db'),
   setAside: (one) => one.setAside(ctx, rename),
   putBack: (one) => one.putBack(ctx, rename),
