@@ -55,10 +55,10 @@ export class Copies {
   /** No container can mount them until `open`. */
   async create(ctx: Ctx, sources: readonly Measured[]): Promise<void> {
     const { pools, populator, records } = this.#core;
-    for (const source of sources) {
+    await forEachConcurrently(sources, AT_ONCE, (source) => {
       const options = { ...this.#operation.parameters.options, size: source.size };
-      await populator.create(ctx, this.#populationOf(source), { options });
-    }
+      return populator.create(ctx, this.#populationOf(source), { options });
+    });
     await rejectUnlessRoom(ctx, this.#core, sources, 'choose another pool with -o pool');
     for (const { name, bytes } of sources) {
       const volume = await records.fetch(ctx, name);

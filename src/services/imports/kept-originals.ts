@@ -7,7 +7,7 @@ import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
 import type { Core } from '../core.js';
-import type { DirectoriesOf, FoundDirectory } from './directories.js';
+import type { Directories, DirectoriesOf, FoundDirectory } from './directories.js';
 import { KEPT_LABEL } from './originals.js';
 
 export const keptOriginalShape = z.object({
@@ -43,6 +43,7 @@ export class KeptOriginals {
   /**
    * Returns the directory that has its files. Null if it is missing, or if a link or another volume has its
    * place. It starts no container.
+   * @throws `unavailable` if its disk does not answer
    */
   async find(ctx: Ctx, { kind, name, operation }: KeptOriginal): Promise<string | null> {
     const { engine, userDisk } = this.#core;
@@ -50,8 +51,10 @@ export class KeptOriginals {
       const volume = await engine.inspect(ctx, 'volumes', name);
       return volume?.Driver === 'local' && volume.Labels[KEPT_LABEL] === operation ? volume.Mountpoint : null;
     }
-    if ((await userDisk.kindOf(ctx, name)) === 'missing') return null;
-    return (await userDisk.targetOf(name)) === name ? name : null;
+    const target = await userDisk.targetOf(name);
+    if (target === null)
+      throw new AppError('unavailable', `the disk of ${plain(name)} does not answer: check it (see dmesg)`);
+    return target === name && !(await userDisk.isMissing(name)) ? name : null;
   }
 
   /**
@@ -59,10 +62,10 @@ export class KeptOriginals {
    * then. The empty volume stays. Null if a container has the volume, or if its files cannot leave.
    */
   async hide(ctx: Ctx, original: KeptOriginal): Promise<KeptOriginal | null> {
-    const { identity, name, operation } = original;
+    const { identity, name } = original;
     const from = await this.find(ctx, original);
     if (from === null || (await this.#usersOf(ctx, name, from)).length > 0) return null;
-    const directories = this.#directoriesOf(operation);
+    const directories = this.#ownDirectoriesOf(original);
     const to = await this.#hiddenPathOf(ctx, original, from);
     // If that directory is a disk of its own, Docker would take the hidden one for a volume.
     if (isWithin(to, path.join(from, '../..'))) return null;
@@ -102,14 +105,13 @@ export class KeptOriginals {
    * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
    */
   async delete(ctx: Ctx, original: KeptOriginal): Promise<void> {
-    const { kind, name, volume } = original;
+    const { kind, name } = original;
     const directory = await this.find(ctx, original);
     if (directory === null) return;
     const users = await this.#usersOf(ctx, name, directory);
     if (users.length > 0)
       throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
-    // The originals of one import are deleted side by side, so their jobs need names of their own.
-    const directories = this.#directoriesOf(`original-${volume.id}`);
+    const directories = this.#ownDirectoriesOf(original);
     const check = async () => {
       rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
     };
@@ -121,6 +123,11 @@ export class KeptOriginals {
       await check();
       await directories.discard(ctx, directory);
     });
+  }
+
+  /** The originals of one import are handled side by side, so their jobs need names of their own. */
+  #ownDirectoriesOf({ volume }: KeptOriginal): Directories {
+    return this.#directoriesOf(`original-${volume.id}`);
   }
 
   async #usersOf(ctx: Ctx, name: string, directory: string): Promise<string[]> {

@@ -26,7 +26,7 @@ export interface PrunedOriginals {
   readonly failures: readonly string[];
 }
 
-const DELETED_AT_ONCE = 4;
+const AT_ONCE = 4;
 
 export class ProjectOriginals {
   readonly #deps: ProjectDeps;
@@ -52,16 +52,16 @@ export class ProjectOriginals {
    * saving them, and they look like the live data. It can be repeated.
    */
   async hide(ctx: Ctx, project: string): Promise<void> {
-    for (const original of await this.#findVolumes(ctx, project)) {
+    await forEachConcurrently(await this.#findVolumes(ctx, project), AT_ONCE, async (original) => {
       const hidden = await this.#imports.originals.hide(ctx, original);
-      if (hidden === null) continue;
+      if (hidden === null) return;
       await this.#deps.store.changeOriginals(project, (now) => [
         ...without(now, [hidden]),
         { ...original, ...hidden },
       ]);
       await this.#imports.originals.delete(ctx, original);
       await this.#forget(project, original);
-    }
+    });
   }
 
   /** Returns a warning for each that `hide` has left. */
@@ -82,7 +82,7 @@ export class ProjectOriginals {
     const originals = (await this.#find(ctx, project)).filter(({ name }) => agreed.includes(name));
     const deleted = new Map<ProjectOriginal, OriginalView>();
     const failures: string[] = [];
-    await forEachConcurrently(originals, DELETED_AT_ONCE, async (original) => {
+    await forEachConcurrently(originals, AT_ONCE, async (original) => {
       try {
         const view = await this.#viewOf(ctx, original);
         await this.#imports.originals.delete(ctx, original);

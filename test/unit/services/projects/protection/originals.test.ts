@@ -2,6 +2,7 @@
 import { expect, it, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
+import type { UserDisk } from '../../../../../src/dataplane/user-files/disk.js';
 import { AppError } from '../../../../../src/errors.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { inspectProject } from '../../../../../src/services/projects/cli/inspect.js';
@@ -33,6 +34,9 @@ async function start(): Promise<ImportHost> {
   host.engine.directories.set(HIDING_PLACE, '');
   vi.spyOn(host.disk, 'kindOf').mockImplementation((_ctx, file) =>
     Promise.resolve(host.engine.directories.has(file) ? 'directory' : 'missing'),
+  );
+  vi.spyOn(host.disk, 'isMissing').mockImplementation((file) =>
+    Promise.resolve(!host.engine.directories.has(file)),
   );
   return host;
 }
@@ -161,6 +165,14 @@ furtherTest('lists a directory again when its disk is back', async () => {
   for (const directory of [hidden, HIDING_PLACE]) host.engine.directories.delete(directory);
   expect(await namesOn(host)).toEqual([VOLUME]);
   host.engine.directories.set(hidden, 'data');
+  expect(await namesOn(host)).toEqual([hidden, VOLUME]);
+});
+
+it('neither forgets nor deletes an original whose disk does not answer', async () => {
+  const [host, hidden] = await startProtected();
+  const targetOf = vi.spyOn<UserDisk, 'targetOf'>(host.disk, 'targetOf').mockResolvedValue(null);
+  await expect(prune(host)).rejects.toThrow(`the disk of ${hidden} does not answer`);
+  targetOf.mockRestore();
   expect(await namesOn(host)).toEqual([hidden, VOLUME]);
 });
 
