@@ -11,6 +11,7 @@ import { createFileGuard } from '../../src/dataplane/pools/file/file-guard.js';
 import { holdFile } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/pools/file/layout.js';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
+import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { createFakeDataPlane } from '../fakes/data-plane.js';
 import { poolMounter } from '../fakes/mounter.js';
@@ -85,6 +86,24 @@ it('a file pool neither restores nor purges an old copy below the mountpoint of 
   await expect(pool.restore(replica)).rejects.toThrow('is not mounted');
   await expect(pool.purge(replica)).rejects.toThrow('is not mounted');
   expect(await pool.findInTrash(replica)).toMatchObject({ hasData: true });
+});
+
+it('a file pool refuses one of two thick volumes at once, if together they would take its reserve', async () => {
+  const world = startFilePool();
+  onTestFinished(() => {
+    world.close();
+  });
+  const create = (volumeId: string) =>
+    world.pool
+      .create(ctx, { ...replica, volumeId, sizeBytes: 224 * 2 ** 20, isThick: true }, () =>
+        Promise.resolve(false),
+      )
+      .then(
+        () => 'created',
+        (reason: unknown) => AppError.from(reason).code,
+      );
+  const results = await Promise.all(['v111111111', 'v222222222'].map(create));
+  expect(results.toSorted()).toEqual(['created', 'no_space']);
 });
 
 it('a file pool lists its trash although one directory in it is damaged', async () => {

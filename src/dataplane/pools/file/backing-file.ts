@@ -4,6 +4,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { removeDurably } from '../../../lib/files.js';
 import { failPoint } from '../../../lib/fail-points.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
 import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
 import { mustSucceed, reportsErrno, reportsUnsupported, runCommand } from '../../command.js';
@@ -34,6 +35,8 @@ export interface BackingOptions {
 }
 
 const MAKE_OR_GROW = constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
+/** By the directory of a pool: two thick volumes must not both count on the same free space. */
+const allocations = new KeyedMutex();
 
 export async function createBacking(
   ctx: Ctx,
@@ -70,14 +73,20 @@ export async function createBacking(
  * discarded, for example with fstrim. Keeps its data, also while a container uses the volume.
  * @throws `no_space` if the pool has too little space, `unavailable` if its file system cannot reserve space
  */
-export async function allocateBacking(
-  ctx: Ctx,
-  paths: PoolPaths,
-  { pool, volumeId, sizeBytes }: Replica,
-): Promise<void> {
-  const missing = async () => sizeBytes - ((await usedBytes(paths, { pool, volumeId })) ?? 0);
-  const wanted = await missing();
+export async function allocateBacking(ctx: Ctx, paths: PoolPaths, replica: Replica): Promise<void> {
+  const wanted = await unallocatedBytes(paths, replica);
   if (wanted <= 0) return;
+  await allocations.run(paths.view(paths.pool(replica.pool)), ctx.signal, () =>
+    allocate(ctx, paths, replica, wanted),
+  );
+}
+
+async function unallocatedBytes(paths: PoolPaths, replica: Replica): Promise<number> {
+  return replica.sizeBytes - ((await usedBytes(paths, replica)) ?? 0);
+}
+
+async function allocate(ctx: Ctx, paths: PoolPaths, replica: Replica, wanted: number): Promise<void> {
+  const { pool, volumeId, sizeBytes } = replica;
   const space = await requireDirectory(paths, pool);
   await probePool(paths, pool);
   const available = Math.max(0, space.freeBytes - reserveOf(space));
@@ -94,7 +103,7 @@ export async function allocateBacking(
   const range = ['--keep-size', '--length', String(sizeBytes)];
   const result = await runCommand(ctx, 'fallocate', [...range, pathOfOpenFile(handle)]);
   // Some file systems report success, and reserve nothing.
-  if (result.code === 0 && (await missing()) <= 0) return;
+  if (result.code === 0 && (await unallocatedBytes(paths, replica)) <= 0) return;
   if (result.code !== 0 && !reportsUnsupported(result)) mustSucceed('fallocate', result);
   throw new AppError(
     'unavailable',
