@@ -43,7 +43,6 @@ export class KeptOriginals {
   /**
    * Returns the directory that has its files. Null if it is missing, or if a link or another volume has its
    * place. It starts no container.
-   * @throws `unavailable` if its disk does not answer
    */
   async find(ctx: Ctx, { kind, name, operation }: KeptOriginal): Promise<string | null> {
     const { engine, userDisk } = this.#core;
@@ -51,9 +50,8 @@ export class KeptOriginals {
       const volume = await engine.inspect(ctx, 'volumes', name);
       return volume?.Driver === 'local' && volume.Labels[KEPT_LABEL] === operation ? volume.Mountpoint : null;
     }
-    const target = await userDisk.targetOf(name);
-    if (target === null)
-      throw new AppError('unavailable', `the disk of ${plain(name)} does not answer: check it (see dmesg)`);
+    // One whose disk does not answer must not count as deleted.
+    const target = (await userDisk.targetOf(name)) ?? name;
     return target === name && !(await userDisk.isMissing(name)) ? name : null;
   }
 

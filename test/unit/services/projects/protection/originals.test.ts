@@ -168,12 +168,13 @@ furtherTest('lists a directory again when its disk is back', async () => {
   expect(await namesOn(host)).toEqual([hidden, VOLUME]);
 });
 
-it('neither forgets nor deletes an original whose disk does not answer', async () => {
+it('keeps an original whose disk does not answer in the list, and deletes the other one', async () => {
   const [host, hidden] = await startProtected();
-  const targetOf = vi.spyOn<UserDisk, 'targetOf'>(host.disk, 'targetOf').mockResolvedValue(null);
-  await expect(prune(host)).rejects.toThrow(`the disk of ${hidden} does not answer`);
-  targetOf.mockRestore();
-  expect(await namesOn(host)).toEqual([hidden, VOLUME]);
+  vi.spyOn<UserDisk, 'targetOf'>(host.disk, 'targetOf').mockResolvedValue(null);
+  await host.protections.originals.prune(ctx, 'wiki', [VOLUME]);
+  host.afterJob = () => Promise.reject(new AppError('unavailable', 'no answer'));
+  expect(await prune(host)).toMatchObject({ exitCode: 1, notes: ['no answer'] });
+  expect(await namesOn(host)).toEqual([hidden]);
 });
 
 it('follows no link that has appeared since the question', async () => {
