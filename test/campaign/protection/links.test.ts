@@ -51,7 +51,7 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     await wiki.run(`ln -sf a${MARKER}/crontab config/app.env; docker openebs snapshot rollback -p wiki --at good --yes
       echo A=2 >.env`);
     expect(await wiki.run('docker openebs snapshot rollback -p wiki --at good --yes')).toMatch(
-      /^\/srv\/shared\.env +write +\/srv\/wiki\/\.env$/m,
+      /^files +restores \/srv\/shared\.env, OUTSIDE .* through the link \/srv\/wiki\/\.env$/m,
     );
     expect(await wiki.run('cat /srv/shared.env; readlink .env')).toBe('A=1\n/srv/shared.env');
   }, 600_000);
