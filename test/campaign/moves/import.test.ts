@@ -238,7 +238,8 @@ async function lastImport(): Promise<string> {
   const ask = async () => {
     const operations = rowsIn<OperationMessage>((await openebs(host, 'operation ls --format json')).stdout);
     const last = operations.at(-1);
-    return last?.state !== 'running' && `${last?.state ?? ''} ${last?.error ?? ''}`.trim();
+    // A plugin that restarts gives no list.
+    return last !== undefined && last.state !== 'running' && `${last.state} ${last.error}`.trim();
   };
   return waitFor('the import has ended', ask, { timeoutMs: LONG_WAIT_MS, everyMs: 500, ignoreErrors: true });
 }
