@@ -14,6 +14,7 @@ my $CHUNK_BYTES = 2**20;
 my $EMPTY_CHUNK = "\0" x $CHUNK_BYTES;
 my $MAX_BLOCK_BYTES = 4096;
 my ($SEEK_DATA, $SEEK_HOLE) = (3, 4);
+my $NO_LIST = '--tag=no-sparse-list';
 
 # Lists the sparse files below $directory in the file $list, and starts restic with a tag that says how many files it must save.
 sub scan {
@@ -25,6 +26,8 @@ sub scan {
         push @restic, '--tag=sparse-list';
         local $| = 1;
         print qq({"message_type":"sparse-list"}\n);
+    } else {
+        push @restic, $NO_LIST;
     }
     exec { $restic[0] } @restic, announce_files($files) or die "cannot run restic: $!\n";
 }
@@ -32,14 +35,16 @@ sub scan {
 # Like `scan` for $top/NAME of each tag part=NAME/..., and like `measure` for these tags. Each list is in a directory NAME too.
 sub scan_parts {
     my ($top, $list, $other_files, $tags, @restic) = @_;
-    my ($all_files, @tags) = ($other_files);
+    my ($all_files, $lists, @tags) = ($other_files, 0);
     for my $tag (split /,/, $tags) {
         my $name = name_in($tag);
         my ($files, $lines, $bytes) = walk("$top/$name");
-        $all_files += $files + write_list($list =~ s{([^/]+)\z}{$name/$1}r, $lines);
+        $all_files += $files;
+        $lists += write_list($list =~ s{([^/]+)\z}{$name/$1}r, $lines);
         push @tags, "$tag/$files/$bytes";
     }
-    exec { $restic[0] } @restic, announce_files($all_files), announce_parts(@tags) or die "cannot run restic: $!\n";
+    push @restic, $NO_LIST if $lists == 0;
+    exec { $restic[0] } @restic, announce_files($all_files + $lists), announce_parts(@tags) or die "cannot run restic: $!\n";
 }
 
 # Adds to each tag part=NAME/... the files and bytes that restic will find in $top/NAME, and starts restic with these tags.

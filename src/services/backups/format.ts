@@ -61,6 +61,11 @@ export const INCOMPLETE_TAG = 'incomplete=';
 export const FILES_TAG = 'files=';
 /** The backup has `SPARSE_LIST_FILE`. */
 export const SPARSE_LIST_TAG = 'sparse-list';
+/**
+ * No backup in the snapshot has that file, which saves each restore a start of restic. A snapshot without
+ * either tag may have it.
+ */
+export const NO_SPARSE_LIST_TAG = 'no-sparse-list';
 
 const existingShape = z.object({
   cluster: z.string(),

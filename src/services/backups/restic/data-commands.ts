@@ -2,7 +2,15 @@
 import path from 'node:path';
 import type { JobMount } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
-import { type BackupIdentity, DATA_PATH, INCOMPLETE_TAG, OWN_TAG, resticHostOf, tagsOf } from '../format.js';
+import {
+  type BackupIdentity,
+  DATA_PATH,
+  INCOMPLETE_TAG,
+  NO_SPARSE_LIST_TAG,
+  OWN_TAG,
+  resticHostOf,
+  tagsOf,
+} from '../format.js';
 import { measureWrapper, scanPartsWrapper, scanWrapper } from './backup-files.js';
 import type { ResticCommand } from './commands.js';
 import { imageAccessOf, imagesAccessOf } from './image.js';
@@ -14,8 +22,8 @@ export interface Located {
   readonly snapshotId: string;
   /** Its name, if it shares the snapshot. */
   readonly part?: string;
-  /** It is known to have no list of sparse files. */
-  readonly isDirectory?: boolean;
+  /** False also if that is unknown. */
+  readonly hasNoSparseList?: boolean;
 }
 
 export const RESTORE_ROOT = '/target';
@@ -44,7 +52,7 @@ export function backupCommand(request: BackupRequest): ResticCommand {
     ...((image ?? dataDirectory ?? live) === undefined ? [] : [DATA_PATH]),
     ...files.map((file) => file.path.split('/', 2).join('/')),
   ];
-  const tags = tagsOf(identity).map((tag) => `--tag=${tag}`);
+  const tags = [...tagsOf(identity), ...(live ? [NO_SPARSE_LIST_TAG] : [])].map((tag) => `--tag=${tag}`);
   const excludes = (live?.excludes ?? []).map((pattern) => `--exclude=${pattern}`);
   const hasOwners = files.some(({ gid = 0, uid = 0 }) => uid !== 0 || gid !== 0);
   return {
@@ -69,7 +77,8 @@ export function sharedCommand(common: BackupIdentity, { parts }: SharedRequest):
     (live?.excludes ?? []).map((one) => `--exclude=${inPart(identity, asPath(one))}`),
   );
   const identities = parts.map(({ identity }) => identity);
-  const tags = [...sharedTagsOf(common), ...originTagsOf(identities)].map((tag) => `--tag=${tag}`);
+  const ofType = common.type === 'volume' ? originTagsOf(identities) : [NO_SPARSE_LIST_TAG];
+  const tags = [...sharedTagsOf(common), ...ofType].map((tag) => `--tag=${tag}`);
   const partTags = identities.map(partTagOf);
   const images = new Map(parts.flatMap(({ identity, image }) => (image ? [[identity.name, image]] : [])));
   const files = parts.flatMap((part) =>

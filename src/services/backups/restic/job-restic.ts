@@ -74,15 +74,15 @@ const MAX_LIST_CRASHES = 50;
 const FORGET_BATCH = 100;
 /** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
 const CHECKED_MS = 30_000;
-const MAX_KNOWN_PARTS = 2000;
+const MAX_LOCATED = 2000;
 
 export class JobRestic implements Restic {
   readonly #parts: ResticParts;
   /** Repository name -> its record at the last check, and the time of that check by the monotonic clock. */
   readonly #checked = new Map<string, { readonly record: string; readonly at: number }>();
   readonly #checking = new Map<string, Promise<void>>();
-  /** By the ID of a backup in a shared snapshot. That never changes, and a restore asks for each. */
-  readonly #located = new RecentMap<string, Located>(MAX_KNOWN_PARTS);
+  /** By the ID of a backup. That never changes, and a restore asks for each. */
+  readonly #located = new RecentMap<string, Located>(MAX_LOCATED);
 
   constructor(parts: ResticParts) {
     this.#parts = parts;
@@ -119,7 +119,7 @@ export class JobRestic implements Restic {
           ids.length === 0 ||
           ids.some((id) => one.id.startsWith(id) || list.snapshotIdOf(one).startsWith(id)),
       );
-    this.#noteParts(list, backups);
+    this.#noteLocations(list, backups);
     return backups;
   }
 
@@ -256,11 +256,10 @@ export class JobRestic implements Restic {
     repository: Repository,
     { id, paths }: ResticRestoreRequest,
   ): Promise<SparseFile[]> {
-    if ((await this.#locate(ctx, repository, id)).isDirectory) return [];
+    if ((await this.#locate(ctx, repository, id)).hasNoSparseList) return [];
     const request = { id, path: SPARSE_LIST_FILE, maxBytes: MAX_SPARSE_LIST_BYTES };
     const text = await this.readFile(ctx, repository, request).catch((reason: unknown) => {
-      // Most backups have no list. And a restore from a damaged repository must still recover the intact
-      // files.
+      // It may have no list. And a restore from a damaged repository must still recover the intact files.
       if (hasProblem(reason, 'failed', 'damaged')) return '';
       throw reason;
     });
@@ -425,10 +424,10 @@ export class JobRestic implements Restic {
   }
 
   async #locate(ctx: Ctx, repository: Repository, id: string): Promise<Located> {
-    if (sharedPrefixOf(id) === null) return { snapshotId: id };
+    if (sharedPrefixOf(id) === null) return this.#located.get(id) ?? { snapshotId: id };
     if (!this.#located.has(id)) {
       const shared = await this.#readShared(ctx, repository, [id]);
-      this.#noteParts(shared, shared.backups());
+      this.#noteLocations(shared, shared.backups());
     }
     const located = this.#located.get(id);
     if (located) return located;
@@ -436,12 +435,12 @@ export class JobRestic implements Restic {
   }
 
   /** Whoever has listed backups often reads one of them next, which then needs no job to find it. */
-  #noteParts(list: SnapshotList, backups: readonly Backup[]): void {
-    for (const one of backups.filter(({ id }) => sharedPrefixOf(id) !== null).slice(-MAX_KNOWN_PARTS))
+  #noteLocations(list: SnapshotList, backups: readonly Backup[]): void {
+    for (const one of backups.slice(-MAX_LOCATED))
       this.#located.set(one.id, {
         snapshotId: list.snapshotIdOf(one),
-        part: one.name,
-        isDirectory: one.type === 'directory',
+        ...(sharedPrefixOf(one.id) !== null && { part: one.name }),
+        hasNoSparseList: list.hasNoSparseList(one),
       });
   }
 

@@ -4,7 +4,15 @@
  */
 import type { z } from 'zod';
 import { parseJson } from '../../../lib/json.js';
-import { type Backup, byTime, FILES_TAG, identityOf, INCOMPLETE_TAG, SPARSE_LIST_TAG } from '../format.js';
+import {
+  type Backup,
+  byTime,
+  FILES_TAG,
+  identityOf,
+  INCOMPLETE_TAG,
+  NO_SPARSE_LIST_TAG,
+  SPARSE_LIST_TAG,
+} from '../format.js';
 import { MAX_BACKUPS } from '../limits.js';
 import { sizesOf, snapshotMessage } from './messages.js';
 import { partsOf } from './shared-snapshots.js';
@@ -19,6 +27,8 @@ export class SnapshotList {
   readonly #markedIds = new Set<string>();
   /** The ID of each backup in a shared snapshot -> that of the snapshot. */
   readonly #sharedIds = new Map<string, string>();
+  /** The IDs of the snapshots with `NO_SPARSE_LIST_TAG`. */
+  readonly #withoutSparseList = new Set<string>();
   /** The text of the current snapshot, as far as it fits. */
   readonly #text = Buffer.allocUnsafe(MAX_SNAPSHOT_BYTES);
   #bytes = 0;
@@ -45,6 +55,11 @@ export class SnapshotList {
     return this.#sharedIds.get(id) ?? id;
   }
 
+  /** False also if only an attempt to read that list can tell. */
+  hasNoSparseList(backup: Backup): boolean {
+    return this.#withoutSparseList.has(this.snapshotIdOf(backup));
+  }
+
   #addByte(byte: number): void {
     if (this.#depth === 0 && byte !== OPEN) return;
     if (this.#bytes < MAX_SNAPSHOT_BYTES) this.#text[this.#bytes] = byte;
@@ -67,6 +82,8 @@ export class SnapshotList {
       const [, markedId] = MARK.exec(tag) ?? [];
       if (markedId !== undefined && this.#markedIds.size < MAX_BACKUPS) this.#markedIds.add(markedId);
     }
+    if (tags.includes(NO_SPARSE_LIST_TAG) && this.#withoutSparseList.size < MAX_BACKUPS)
+      this.#withoutSparseList.add(id);
     for (const part of partsOf({ id, tags, time, ...sizesOf(summary) })) {
       this.#sharedIds.set(part.id, id);
       this.#backups.push(lacksFiles(snapshot) ? { ...part, incomplete: 'lacks files' } : part);

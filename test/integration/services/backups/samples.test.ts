@@ -15,7 +15,7 @@ it.each(['87e67408', '6464414f'])(
       expect(backup.incomplete).toBeUndefined();
       expect(resticHostOf(backup)).toBe(hostname);
       expect(tagsOf(backup).toSorted()).toEqual(
-        tags.filter((tag) => !/^(files=|sparse-list$)/.test(tag)).toSorted(),
+        tags.filter((tag) => !/^(files=|(no-)?sparse-list$)/.test(tag)).toSorted(),
       );
       return backup.type;
     });

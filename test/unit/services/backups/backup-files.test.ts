@@ -81,13 +81,16 @@ it('counts each volume of a shared snapshot, and gives each its own list', () =>
     { hexPath: hexOf('/vm') },
   ]);
   expect(fs.readdirSync(at('target/plain'))).toEqual([]);
+  expect(call('scan_parts', at('data'), at('target/list'), '1', 'part=plain//', 'echo')).toContain(
+    '--tag=no-sparse-list --tag=files=2',
+  );
 });
 
 it('counts what it cannot read as a file, and writes no empty list', () => {
   const script =
     'rm disks/vm; for level in $(seq 22); do mkdir above; mv disks above/$0; mv above disks; done';
   execFileSync('sh', ['-c', script, 'd'.repeat(200)], { cwd: at('data') });
-  expect(scan()).toContain('--tag=files=2');
+  expect(scan()).toContain('--tag=no-sparse-list --tag=files=2');
   expect(fs.existsSync(at('list'))).toBe(false);
 });
 

@@ -464,6 +464,26 @@ it('writes large sparse files before restic does, and the small ones too if the 
   ]);
 });
 
+it.each([
+  [['no-sparse-list'], 0],
+  [['sparse-list'], 1],
+  // Earlier versions have written the list without a tag.
+  [[], 1],
+])('looks for the list of sparse files of a backup with the tags %j %i times', async (more, times) => {
+  const snapshot = {
+    id: ID,
+    time: '2026-01-01T00:00:00Z',
+    hostname: 'db',
+    tags: [...tagsOf(identity), ...more],
+  };
+  scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify([snapshot]) });
+  scripts['dump'] = () => ({ code: 0 });
+  scripts['restore'] = () => ({ code: 0 });
+  await restic.list(ctx, repository);
+  await restic.restore(ctx, repository, { id: ID, dataDirectory: '/volume' });
+  expect([jobsOf('dump').length, jobsOf('restore').map(wordsOf)]).toEqual([times, [`restore ${ID}`]]);
+});
+
 it('writes a file with long holes itself only if the volume is full otherwise', async () => {
   const line = '500000000 600000000 2f61';
   scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: `${line}\nlong\n` });
