@@ -17,6 +17,7 @@
  *   has the password can add one, so it never keeps a user from a backup.
  * - The backup of a volume has lost its files if it is far smaller than its tag `former-bytes=N` says.
  * - The tag `holes=N` says about how many bytes of a directory were holes of sparse files.
+ * - The tags `sparse-list` and `no-sparse-list` say whether a snapshot lists sparse files.
  * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
  * - The tag `recovered=CLUSTER/N` says how often the cluster that has made a backup was recovered.
  * - `setup` in a description has the other repositories and the notifications, with their secrets.

@@ -244,7 +244,7 @@ export class Copies {
         work({ from, to }).catch((cause: unknown) => {
           if (!(cause instanceof MissingSourceError) || cause.source !== to) throw cause;
           // After a crash of the engine, until the plugin has noticed that and restarts.
-          const text = `the Docker engine does not see the mount of the new volume ${source.name}`;
+          const text = `the Docker engine does not see the mount of the new volume ${source.name}: if that lasts, "docker openebs logs" may say why`;
           throw new AppError('unavailable', text, { cause });
         }),
       );
