@@ -192,6 +192,17 @@ it('names a directory that the host does not have', async () => {
   expect(leftovers()).toEqual([]);
 });
 
+it('asks for a retry if the engine does not see a volume that the plugin has mounted', async () => {
+  const source = `/var/lib/docker/plugins/${'a'.repeat(64)}/propagated-mount/v123456789/data`;
+  const cause = new Error(`invalid mount config for type "bind": bind source path does not exist: ${source}`);
+  engine.startJob = () => Promise.reject(new AppError('internal', 'cannot run', { cause }));
+  await expect(jobs.run(ctx, { name: 'one', command: ['true'] })).rejects.toMatchObject({
+    code: 'unavailable',
+    message: expect.stringContaining('does not see the mount of a volume'),
+  });
+  expect(leftovers()).toEqual([]);
+});
+
 it('runs jobs side by side in a shared container, each with its own output and exit code', async () => {
   const pipe = path.join(folder, 'pipe');
   const lines: string[] = [];

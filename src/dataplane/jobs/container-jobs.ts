@@ -16,6 +16,7 @@ import { exists, unlessMissing } from '../../lib/files.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { HostPaths } from '../host-paths.js';
+import { isBelowPropagatedMount } from '../mounts/host-mounts.js';
 import { JobSockets } from './job-sockets.js';
 import {
   type Job,
@@ -206,5 +207,10 @@ function errorOf(ctx: Ctx, name: string, reason: unknown): AppError {
 
 function explainMissingSource(reason: unknown): never {
   const source = missingSourceOf(AppError.from(reason).cause);
-  throw source === undefined ? AppError.from(reason) : new MissingSourceError(source);
+  if (source === undefined) throw AppError.from(reason);
+  if (!isBelowPropagatedMount(source)) throw new MissingSourceError(source);
+  // The plugin holds this volume mounted, so no data is missing. After a crash, the engine does not see such
+  // mounts until the plugin has noticed that and restarts.
+  const text = `the Docker engine does not see the mount of a volume at ${source}: if that lasts, "docker openebs logs" may say why`;
+  throw new AppError('unavailable', text, { cause: reason });
 }

@@ -11,6 +11,11 @@ import { readMounts } from '../../lib/mount-info.js';
  */
 export const PROPAGATED_MOUNT = /\/(plugins\/([0-9a-f]{64})\/propagated-mount)$/;
 
+/** True for a path on the host that is in a plugin's directory for mounts. */
+export function isBelowPropagatedMount(onHost: string): boolean {
+  return /\/plugins\/[0-9a-f]{64}\/propagated-mount\//.test(onHost);
+}
+
 /** Returns the engine's directory for this plugin's mounts; null outside of a managed plugin. */
 export async function propagatedMount(
   ctx: Ctx,

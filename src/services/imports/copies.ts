@@ -1,6 +1,5 @@
 /** The new volumes of an import: creates them, fills them from the originals, and opens or deletes them. */
 import type { Ctx } from '../../context.js';
-import { MissingSourceError } from '../../dataplane/jobs/jobs.js';
 import { reserveOf } from '../../dataplane/pools/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
@@ -240,14 +239,7 @@ export class Copies {
     work: (pair: CopyPair) => Promise<Result>,
   ): Promise<Result> {
     const withCopy = (to: string) =>
-      this.#originals.read(ctx, source, directory, (from) =>
-        work({ from, to }).catch((cause: unknown) => {
-          if (!(cause instanceof MissingSourceError) || cause.source !== to) throw cause;
-          // After a crash of the engine, until the plugin has noticed that and restarts.
-          const text = `the Docker engine does not see the mount of the new volume ${source.name}: if that lasts, "docker openebs logs" may say why`;
-          throw new AppError('unavailable', text, { cause });
-        }),
-      );
+      this.#originals.read(ctx, source, directory, (from) => work({ from, to }));
     const mounted = this.#mounted?.get(source.name);
     if (mounted !== undefined) return withCopy(mounted);
     return this.#core.populator.write(ctx, this.#populationOf(source), withCopy);
