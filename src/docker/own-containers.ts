@@ -56,6 +56,7 @@ export interface JobContainerSpec extends Pick<
   readonly hasFuse?: boolean;
   readonly hasNetwork: boolean;
   readonly isUrgent?: boolean;
+  readonly processorPercent?: number;
   readonly hostname: string | undefined;
 }
 
@@ -395,6 +396,8 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
       NetworkMode: spec.hasNetwork ? 'host' : 'none',
       // A quarter of the default, so that applications come first on a busy host.
       ...(spec.isUrgent !== true && { CpuShares: 256 }),
+      // In microseconds of each 100 ms. Unlike `NanoCpus`, it causes no error on a kernel without quotas.
+      ...(spec.processorPercent !== undefined && { CpuQuota: spec.processorPercent * 1000 }),
       // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a
       // database instead.
       OomScoreAdj: 1000,

@@ -194,6 +194,7 @@ export class ContainerJobs implements SharingJobs {
       ...(job.hasFuse === true && { hasFuse: true }),
       hasNetwork: job.hasNetwork === true,
       ...(job.isUrgent === true && { isUrgent: true }),
+      ...(job.processorPercent !== undefined && { processorPercent: job.processorPercent }),
       hostname: job.hostname,
       stopTimeoutSeconds: STOP_SECONDS,
     };

@@ -70,6 +70,8 @@ export interface Job {
   readonly hasNetwork?: boolean;
   /** An application waits for it, so it gets the normal share of the processor. */
   readonly isUrgent?: boolean;
+  /** The most that it gets of one processor. A kernel without quotas ignores it. */
+  readonly processorPercent?: number;
   /** The host name that the program sees. */
   readonly hostname?: string;
   /** The program and its threads get higher process IDs than this one. */

@@ -29,7 +29,7 @@ async function startRestic(): Promise<ResticUnderTest> {
   });
   const access = fakeRepository('main', { url: join(folder, 'repository') });
   fs.mkdirSync(access.url);
-  await setup.create(ctx, access);
+  await setup.create(ctx, access, false);
   const dataDirectory = join(folder, 'data');
   const listPacks = () => fs.globSync(join(access.url, 'data/*/*'));
   let earlierPacks: string[] = [];

@@ -101,7 +101,12 @@ export async function addFirstRepository(context: CommandContext, directory: str
   await context.admin.post('/v1/repositories', { ...body, creates: false }, CHANGE_MS);
   await context.print(`Password: ${password}\n`);
   printLines(context, WARNING);
-  await context.admin.post('/v1/repositories', { ...body, creates: true }, CHANGE_MS);
+  const creation = { ...body, creates: true, isPasswordNew: true };
+  const { repository } = await context.admin.post('/v1/repositories', creation, CHANGE_MS);
+  if (repository?.isNew !== true) {
+    const text = `somebody has just added repository ${body.name}, with another password: discard this one`;
+    throw new Failure(exitCodes.failed, text);
+  }
   printLines(context, [`added repository ${body.name}, whose URL is ${directory}`]);
 }
 

@@ -43,7 +43,7 @@ export interface ListedRepository extends RepositoryView {
 
 export interface AddChoices {
   readonly creates: boolean;
-  /** The command has generated the password, so a repository that is added already has another one. */
+  /** The command has generated the password: it is random, and an added repository has another one. */
   readonly isPasswordNew?: boolean | undefined;
 }
 
@@ -103,7 +103,7 @@ export class RepositoryService {
     let id = await this.#find(ctx, access);
     if (id === null) {
       if (!creates) return null;
-      await setup.create(ctx, access);
+      await setup.create(ctx, access, isPasswordNew === true);
       await failPoint('after repository create');
       id = await setup.identify(ctx, access);
     }

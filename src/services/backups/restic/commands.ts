@@ -14,6 +14,7 @@ type Passed =
   | 'mounts'
   | 'capabilities'
   | 'mountsImages'
+  | 'processorPercent'
   | 'hostname'
   | 'abovePid'
   | 'onLine'

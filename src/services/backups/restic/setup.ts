@@ -13,8 +13,11 @@ import { configMessage } from './messages.js';
 export interface RepositorySetup {
   /** Opens the repository without writing to it, and returns its ID. */
   identify(ctx: Ctx, repository: RepositoryAccess): Promise<string>;
-  /** Creates a repository. restic refuses that where one exists. */
-  create(ctx: Ctx, repository: RepositoryAccess): Promise<void>;
+  /**
+   * Creates a repository. restic refuses that where one exists.
+   * @param isPasswordRandom it is from `newSecret`, so the repository gets a key that opens faster
+   */
+  create(ctx: Ctx, repository: RepositoryAccess, isPasswordRandom: boolean): Promise<void>;
   /**
    * Asks an SFTP server for its public keys, and returns them as lines of known_hosts. Undefined for other
    * repositories.
@@ -24,6 +27,12 @@ export interface RepositorySetup {
 
 const MAX_CONFIG_BYTES = 65_536;
 const MAX_HOST_KEYS = 10;
+/**
+ * To slow down guessing, `restic init` chooses a key derivation that takes it half a second, and each later
+ * start of restic pays for that. Nobody guesses 192 random bits. restic has no option for the cost, but
+ * chooses a fifth of it if it runs at a fifth of the speed.
+ */
+const FOR_CHEAP_KEY = { processorPercent: 20 };
 
 export function createSetup(commands: ResticCommands, jobs: Jobs): RepositorySetup {
   return {
@@ -34,8 +43,9 @@ export function createSetup(commands: ResticCommands, jobs: Jobs): RepositorySet
       if (data) return data.id;
       throw repositoryError(commands.attemptOn(repository), 'damaged', 'its configuration has no ID');
     },
-    async create(ctx, repository) {
-      await commands.run(ctx, repository, { words: ['init'], writes: true, avoidsCache: true });
+    async create(ctx, repository, isPasswordRandom) {
+      const command = { words: ['init'], writes: true, avoidsCache: true };
+      await commands.run(ctx, repository, { ...command, ...(isPasswordRandom && FOR_CHEAP_KEY) });
     },
     async scanHostKeys(ctx, repository) {
       const location = parseLocation(repository.url);

@@ -44,7 +44,7 @@ let state: State;
 let repositories: Repositories;
 let restic: FakeRestic;
 /** The repositories that exist, by their URL. */
-let places: Map<string, { readonly id: string; readonly password: string }>;
+let places: Map<string, { readonly id: string; readonly password: string; readonly hasCheapKey?: boolean }>;
 /**
  * All that the running command has printed, and what of it had been printed when a repository was created.
  */
@@ -66,9 +66,9 @@ const setup: RepositorySetup = {
     if (found?.password === password) return Promise.resolve(found.id);
     return Promise.reject(new RepositoryError(found ? 'wrong password' : 'missing', 'cannot open'));
   },
-  create(_ctx, { password, url }) {
+  create(_ctx, { password, url }, hasCheapKey) {
     printedBeforeCreate = printed;
-    places.set(url, { id: fakeRepository(url).id, password });
+    places.set(url, { id: fakeRepository(url).id, password, hasCheapKey });
     return Promise.resolve();
   },
   scanHostKeys: (_ctx, { url }) =>
@@ -193,6 +193,13 @@ it('adds an existing repository only with its password, once, and creates none f
   expect(await backup('repo add old /mnt/new')).toEqual(ends(1, 'old already exists'));
   expect(await backup('repo add own /mnt/own --password-file - --create', 'mine')).toEqual(ends(0, 'own\n'));
   expect([...places.values()].map(({ password }) => password)).toEqual(['right', 'mine']);
+});
+
+it('keeps the slow derivation of the key for a password that the user has chosen', async () => {
+  await backup('repo add generated /mnt/generated');
+  await backup('repo add chosen /mnt/chosen --password-file - --create', 'summer');
+  expect(places.get('/mnt/generated')).toMatchObject({ hasCheapKey: true });
+  expect(places.get('/mnt/chosen')).toMatchObject({ hasCheapKey: false });
 });
 
 it('changes nothing if an add is repeated, and says so; other settings are refused', async () => {
