@@ -72,6 +72,18 @@ export function describeTargets(ctx: Ctx, worldOf: () => TargetsWorld): void {
       expect(await observe()).toMatchObject({ present: false, asleep: 'no', backingBytes: spec.sizeBytes });
     });
 
+    it('can begin asleep, and admit an initiator at their first start', async () => {
+      await world.createData(spec);
+      const idle = { ...spec, admit: null };
+      await targets.release(ctx, idle);
+      await targets.sleep(ctx, idle);
+      expect(await observe()).toMatchObject({ present: true, asleep: 'yes', status: null, lastAccount: '' });
+      expect(targets.matches(idle, await observe(), true)).toBe(true);
+      await targets.ensure(ctx, spec);
+      expect(await serves(spec)).toBe(true);
+      expect(await observe()).toMatchObject({ asleep: 'no', lastAccount: spec.admit?.chapUser });
+    });
+
     it('refuse to serve a volume without data', async () => {
       await expect(targets.ensure(ctx, spec)).rejects.toThrow();
       expect(await observe()).toMatchObject({ backingBytes: null });

@@ -62,8 +62,8 @@ export interface Targets {
    */
   ensure(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /**
-   * For a spec with `isDirect`: makes the target close the backing file. Works without the engine, even if no
-   * target runs.
+   * For a spec that serves no initiator: saves it, and starts nothing. With `isDirect`, a running target
+   * closes the backing file. Works without the engine.
    */
   release(ctx: Ctx, spec: TargetSpec): Promise<void>;
   /**

@@ -15,7 +15,8 @@
  *   initiator is logged in. A running target that the engine reports as exited is replaced at once, even in
  *   use, because nothing could stop it later.
  * - A target falls asleep only after it admits no initiator, and wakes for each attachment that needs it.
- *   Only the records count: a host that is idle or cut off keeps its target awake.
+ *   Only the records count: a host that is idle or cut off keeps its target awake. The target of a volume
+ *   that an operation fills begins asleep: a project makes dozens at once, and uses them on this host.
  */
 import type { CanRecreate } from '../../dataplane/vsm/targets.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -30,6 +31,8 @@ export interface ObservedStorage {
   readonly isInTrash?: boolean;
   /** This host keeps the data of removed volumes (TRASH_KEEP). */
   readonly hasTrash?: boolean;
+  /** This host lets idle targets sleep (VSM_IDLE). */
+  readonly hasSleep?: boolean;
   /** The replica is smaller than it should be, and may grow now. */
   readonly growsReplica?: boolean;
   /** This host still has the target of a replica that is no longer active, and can remove it now. */
@@ -68,6 +71,8 @@ export type StoringStep =
    * Starts or changes the target to match the records. For direct access, it closes the backing file instead.
    */
   | 'updateTarget'
+  /** Gives a new volume a target that has never run. */
+  | 'createTargetAsleep'
   | 'recreateTarget'
   | 'sleepTarget'
   | 'markReady'
@@ -98,7 +103,8 @@ export function planStoring(
   isUnused: boolean,
 ): StoringStep[] {
   const { hasData, target } = observed;
-  const finish: StoringStep[] = hasTarget(volume) ? ['updateTarget', 'markReady'] : ['markReady'];
+  const forTarget = beginsAsleep(volume, observed) ? 'createTargetAsleep' : 'updateTarget';
+  const finish: StoringStep[] = hasTarget(volume) ? [forTarget, 'markReady'] : ['markReady'];
   if (mustLeaveTrash(volume, observed)) return ['restoreReplica'];
   switch (volume.status) {
     case 'creating':
@@ -110,6 +116,10 @@ export function planStoring(
     case 'removing':
       return planRemoval(volume, observed);
   }
+}
+
+function beginsAsleep({ from, populating, status }: VolumeRecord, { hasSleep }: ObservedStorage): boolean {
+  return hasSleep === true && status === 'creating' && (from !== '' || populating !== undefined);
 }
 
 function planCreation(

@@ -69,6 +69,7 @@ export class Storing {
     createReplica: (ctx, { wanted }) => this.#createReplica(ctx, wanted.volume),
     growReplica: (ctx, { wanted }) => growReplica(ctx, this.#deps, wanted.volume),
     updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
+    createTargetAsleep: (ctx, { wanted }) => this.#createTargetAsleep(ctx, wanted),
     recreateTarget: (ctx, { wanted }) => this.#recreateTarget(ctx, wanted),
     sleepTarget: (ctx, { wanted }) => this.#deps.targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
     markReady: (ctx, { wanted }) => this.#markReady(ctx, wanted.volume),
@@ -140,6 +141,7 @@ export class Storing {
       hasData: hasData(volume, facts.storedBytes),
       isInTrash: facts.isInTrash && this.#deps.records.current,
       hasTrash: (volume.keepMs ?? this.#deps.trashKeepMs) > 0,
+      hasSleep: this.#deps.vsmIdleMs !== Infinity,
       growsReplica: mayGrow && neededBytes(volume, facts.storedBytes) > activeReplica(volume).sizeBytes,
       hasFormerTarget: await this.#hasFormerTarget(ctx, wanted),
       target: await this.#observedTarget(ctx, { wanted, target: facts.target, options }),
@@ -199,6 +201,15 @@ export class Storing {
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
   }
 
+  async #createTargetAsleep(ctx: Ctx, { volume, access }: WantedVolume): Promise<void> {
+    const { targets } = this.#deps;
+    const wanted = await this.#withUsablePortal(ctx, volume, access);
+    const spec = targetSpec(wanted, null);
+    await targets.release(ctx, spec);
+    await targets.sleep(ctx, spec);
+    this.idle.note(volume.id, 'asleep');
+  }
+
   async #recreateTarget(ctx: Ctx, wanted: WantedVolume): Promise<void> {
     const { records, targets } = this.#deps;
     await targets.recreate(ctx, targetSpec(wanted, wanted.attachment));
@@ -211,7 +222,7 @@ export class Storing {
         ? now
         : { ...withActiveReplica(now, { state: 'ready' }), status: 'ready', failure: undefined },
     );
-    if (hasTarget(volume)) this.idle.note(volume.id, 'idle');
+    if (hasTarget(volume) && this.idle.isAsleep(volume.id) !== true) this.idle.note(volume.id, 'idle');
   }
 
   async #restoreReplica(ctx: Ctx, volume: VolumeRecord): Promise<void> {
@@ -274,11 +285,9 @@ export class Storing {
     { wanted: { volume, access }, observed }: ConvergeSituation,
     admit?: null,
   ): Promise<void> {
-    const { records, targets, targetAddress: address } = this.#deps;
+    const { targets } = this.#deps;
     for (let attempt = 1; ; attempt++) {
-      if (hasOutdatedAddress(this.#deps, volume)) await records.changeTarget(ctx, volume.id, { address });
-      await this.#moveIntoPortRange(ctx, volume);
-      const wanted = requirePlanned(wantedOf(this.#deps, volume.name, access), 'volume');
+      const wanted = await this.#withUsablePortal(ctx, volume, access);
       const spec = targetSpec(wanted, admit === null ? null : wanted.attachment);
       try {
         await targets.ensure(ctx, spec);
@@ -302,6 +311,18 @@ export class Storing {
     if (attachment === null || isUsedHere) return false;
     const { lastAccount } = await this.#deps.targets.observe(ctx, replicaOf(volume));
     return attachment.admitted === true || lastAccount === null || lastAccount === attachment.chapUser;
+  }
+
+  /** Corrects the address and the port in the record of the target, and returns the requested state then. */
+  async #withUsablePortal(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    access: WantedVolume['access'],
+  ): Promise<WantedVolume> {
+    const { records, targetAddress: address } = this.#deps;
+    if (hasOutdatedAddress(this.#deps, volume)) await records.changeTarget(ctx, volume.id, { address });
+    await this.#moveIntoPortRange(ctx, volume);
+    return requirePlanned(wantedOf(this.#deps, volume.name, access), 'volume');
   }
 
   /** For a new volume another host may have chosen a port outside this host's TARGET_PORTS. */

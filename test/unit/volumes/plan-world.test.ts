@@ -133,6 +133,7 @@ class World {
     updateTarget: (node) => {
       this.#serve(node, this.attachment?.epoch ?? null);
     },
+    createTargetAsleep: () => expect.unreachable('no operation fills a volume in this world'),
     recreateTarget: (node) => {
       expect(this.admitted(), 'users of a target that is replaced').toEqual([]);
       this.#serve(node, this.attachment?.epoch ?? null);

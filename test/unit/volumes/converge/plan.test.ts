@@ -6,6 +6,7 @@ import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { readyVolume } from '../../../fakes/volume.js';
 
 const volume = readyVolume;
+const creating = { ...volume, status: 'creating' } as const;
 const target = { node: 'here' } as TargetRecord;
 const ours = { node: 'here' } as AttachmentRecord;
 const theirs = { node: 'there' } as AttachmentRecord;
@@ -49,6 +50,30 @@ describe('a plan', () => {
       { ...direct, ...attached },
       { target: { ...released, sleep: 'due' }, device: usable, mount },
       ['sleepTarget'],
+    ],
+    [
+      'a running target for a volume that a user creates',
+      { volume: creating },
+      { hasSleep: true },
+      ['updateTarget', 'markReady'],
+    ],
+    [
+      'a sleeping target for a clone',
+      { volume: { ...creating, from: 'db' } },
+      { hasSleep: true },
+      ['createTargetAsleep', 'markReady'],
+    ],
+    [
+      'a sleeping target for a volume that an import fills',
+      { volume: { ...creating, populating: { operation: 'one', kind: 'import', node: 'here' } } },
+      { hasSleep: true, hasData: false },
+      ['createReplica', 'createTargetAsleep', 'markReady'],
+    ],
+    [
+      'a running target for a clone if targets never sleep',
+      { volume: { ...creating, from: 'db' } },
+      {},
+      ['updateTarget', 'markReady'],
     ],
     [
       'no sleep for the target of a volume whose data is lost',
