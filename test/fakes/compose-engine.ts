@@ -1,6 +1,6 @@
 /** An engine in memory with local volumes and events. Its containers mount the volumes of the plugin. */
 import type { DockerEvent } from '../../src/docker/docker-event.js';
-import type { PinSpec } from '../../src/docker/own-containers.js';
+import type { PinSpec } from '../../src/docker/own-container-options.js';
 import type { Collection } from '../../src/docker/shapes.js';
 import { asText, type JsonObject } from '../../src/lib/json.js';
 import type { FakeContainer } from './memory-engine.js';

@@ -12,7 +12,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { OwnContainerSpec } from '../../src/docker/own-containers.js';
+import type { OwnContainerSpec } from '../../src/docker/own-container-options.js';
 import type { PackedImage } from '../../src/docker/own-image.js';
 
 /**

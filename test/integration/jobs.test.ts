@@ -17,7 +17,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { ContainerJobs, type JobOptions } from '../../src/dataplane/jobs/container-jobs.js';
 import { type Job, type JobMount, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
-import type { JobContainerSpec } from '../../src/docker/own-containers.js';
+import type { JobContainerSpec } from '../../src/docker/own-container-options.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import { untilTrue } from '../support/eventually.js';

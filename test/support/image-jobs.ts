@@ -8,7 +8,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ContainerJobs } from '../../src/dataplane/jobs/container-jobs.js';
 import type { SharingJobs } from '../../src/dataplane/jobs/jobs.js';
-import type { JobContainerSpec } from '../../src/docker/own-containers.js';
+import type { JobContainerSpec } from '../../src/docker/own-container-options.js';
 import { execOk } from './exec.js';
 
 const repository = join(import.meta.dirname, '../..');

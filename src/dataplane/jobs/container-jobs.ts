@@ -8,7 +8,7 @@ import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import { missingSourceOf } from '../../docker/error-texts.js';
-import type { JobContainerSpec } from '../../docker/own-containers.js';
+import type { JobContainerSpec } from '../../docker/own-container-options.js';
 import { AppError } from '../../errors.js';
 import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';

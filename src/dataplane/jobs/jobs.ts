@@ -13,7 +13,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Ctx } from '../../context.js';
-import type { JobContainerMount } from '../../docker/own-containers.js';
+import type { JobContainerMount } from '../../docker/own-container-options.js';
 import { AppError } from '../../errors.js';
 
 /** A directory of the host, or a volume, that a job sees. */

@@ -15,7 +15,7 @@ import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { volumesOf } from '../../docker/container-spec.js';
 import type { Engine } from '../../docker/engine.js';
-import type { Pinned } from '../../docker/own-containers.js';
+import type { Pinned } from '../../docker/own-container-options.js';
 import { imagesUsedBy, isRunning, type SavedContainer } from '../../docker/saved-container.js';
 import { isTemporary } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';

@@ -1,7 +1,7 @@
 /** An engine in memory that reports its changes as Docker's events, and runs pins. */
 import type { EventQuery } from '../../../../src/docker/client.js';
 import type { DockerEvent } from '../../../../src/docker/docker-event.js';
-import type { PinSpec } from '../../../../src/docker/own-containers.js';
+import type { PinSpec } from '../../../../src/docker/own-container-options.js';
 import type { Collection } from '../../../../src/docker/shapes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
