@@ -25,6 +25,7 @@ import {
   MissingSourceError,
   type SharedContainer,
   type SharingJobs,
+  unseenMountError,
 } from './jobs.js';
 import { placeIn } from './sharing.js';
 
@@ -209,9 +210,6 @@ function errorOf(ctx: Ctx, name: string, reason: unknown): AppError {
 function explainMissingSource(reason: unknown): never {
   const source = missingSourceOf(AppError.from(reason).cause);
   if (source === undefined) throw AppError.from(reason);
-  if (!isBelowPropagatedMount(source)) throw new MissingSourceError(source);
-  // The plugin holds this volume mounted, so no data is missing. After a crash, the engine does not see such
-  // mounts until the plugin has noticed that and restarts.
-  const text = `the Docker engine does not see the mount of a volume at ${source}: if that lasts, "docker openebs logs" may say why`;
-  throw new AppError('unavailable', text, { cause: reason });
+  const missing = new MissingSourceError(source);
+  throw isBelowPropagatedMount(source) ? unseenMountError(missing) : missing;
 }

@@ -109,6 +109,15 @@ export class MissingSourceError extends AppError {
   }
 }
 
+/**
+ * For a missing source in a volume that the plugin holds mounted, so that no data is missing. After a crash,
+ * the engine does not see such mounts until the plugin has noticed that and restarts.
+ */
+export function unseenMountError(cause: MissingSourceError): AppError {
+  const text = `the Docker engine does not see the mount of a volume at ${cause.source}: if that lasts, "docker openebs logs" may say why`;
+  return new AppError('unavailable', text, { cause });
+}
+
 /** Runs the jobs of this host. */
 export interface Jobs {
   /**

@@ -1,5 +1,6 @@
 /** The new volumes of an import: creates them, fills them from the originals, and opens or deletes them. */
 import type { Ctx } from '../../context.js';
+import { MissingSourceError, unseenMountError } from '../../dataplane/jobs/jobs.js';
 import { reserveOf } from '../../dataplane/pools/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
@@ -239,7 +240,12 @@ export class Copies {
     work: (pair: CopyPair) => Promise<Result>,
   ): Promise<Result> {
     const withCopy = (to: string) =>
-      this.#originals.read(ctx, source, directory, (from) => work({ from, to }));
+      this.#originals.read(ctx, source, directory, (from) =>
+        work({ from, to }).catch((cause: unknown) => {
+          // The guard of a job looks for its sources before the engine does.
+          throw cause instanceof MissingSourceError && cause.source === to ? unseenMountError(cause) : cause;
+        }),
+      );
     const mounted = this.#mounted?.get(source.name);
     if (mounted !== undefined) return withCopy(mounted);
     return this.#core.populator.write(ctx, this.#populationOf(source), withCopy);

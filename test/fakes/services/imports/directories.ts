@@ -29,7 +29,7 @@ export interface DirectoryWorld {
 export const HIDING_PLACE = '/var/lib/openebs-originals';
 
 /** Runs the work of a method. It can fail before or after that. */
-export type RunJob = <T>(method: keyof Directories, ctx: Ctx, work: () => T) => Promise<T>;
+export type RunJob = <T>(method: keyof Directories, ctx: Ctx, work: () => T, pair?: CopyPair) => Promise<T>;
 
 const isEqual = (one: string, other: string, equality: Equality) =>
   equality === 'times' ? one.toLowerCase() === other.toLowerCase() : one === other;
@@ -82,7 +82,8 @@ export function createFakeDirectories(
         if (pair.from.isVolumeItself) directories.set(pair.to, readOrigin(pair));
         else copies.set(idOf(pair), readOrigin(pair));
       }),
-    compare: (ctx, pair, equality) => job('compare', ctx, () => (differs(pair, equality) ? 'file' : null)),
+    compare: (ctx, pair, equality) =>
+      job('compare', ctx, () => (differs(pair, equality) ? 'file' : null), pair),
     hasChanged: (ctx, pair) => job('compare', ctx, () => differs(pair, 'contents')),
     flush: (ctx, directory, isVolume) =>
       job('flush', ctx, () => {

@@ -20,7 +20,7 @@ import { FakeDisk } from '../../user-disk.js';
 import { parser } from '../projects/parser.js';
 import { createTracking, type Tracking } from '../projects/tracking.js';
 import { AppError } from '../../../../src/errors.js';
-import type { Directories } from '../../../../src/services/imports/directories.js';
+import type { CopyPair, Directories } from '../../../../src/services/imports/directories.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
 import { asText, type JsonObject } from '../../../../src/lib/json.js';
 import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
@@ -147,7 +147,7 @@ export class ImportHost extends UndoCluster {
   readonly engine = new LocalVolumesEngine();
   readonly registered = this.engine.registered;
   /** Called before each job. It can throw, as a job that cannot start. */
-  beforeJob: (job: keyof Directories) => void = () => undefined;
+  beforeJob: (job: keyof Directories, pair?: CopyPair) => void = () => undefined;
   /** Awaited after each job, with the name of its method. It can reject, as a job that fails. */
   afterJob: (job: keyof Directories, ctx: Ctx) => Promise<unknown> | undefined = () => undefined;
   readonly disk = new FakeDisk();
@@ -266,8 +266,8 @@ export class ImportHost extends UndoCluster {
     return createFakeDirectories(
       this.engine,
       this.world.contents,
-      async (name, ctx, work) => {
-        this.beforeJob(name);
+      async (name, ctx, work, pair) => {
+        this.beforeJob(name, pair);
         const result = work();
         await this.afterJob(name, ctx);
         return result;

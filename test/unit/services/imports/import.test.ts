@@ -2,6 +2,7 @@
 import { extname } from 'node:path';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
+import { MissingSourceError } from '../../../../src/dataplane/jobs/jobs.js';
 import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
@@ -309,6 +310,17 @@ it('keeps the copy if the directory of the original vanishes while it is aside',
   const { id, remarks } = await end(host, importShop(host));
   expect(remarks.join('; ')).toContain('the original of shop_db was removed');
   expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
+});
+
+it('goes on after the engine has not seen the mount of a copy, and does not blame the original', async () => {
+  const host = await start();
+  let refusals = 0;
+  host.beforeJob = (_job, pair) => {
+    if (pair && refusals++ === 0) throw new MissingSourceError(pair.to);
+  };
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'succeeded' });
+  expect(refusals).toBeGreaterThan(1);
+  await expectImported(host);
 });
 
 it('fails if the files keep changing', async () => {
