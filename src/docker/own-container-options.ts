@@ -98,7 +98,7 @@ export function withJobSettings(
       NetworkMode: spec.hasNetwork ? 'host' : 'none',
       // A quarter of the default, so that applications come first on a busy host.
       ...(spec.isUrgent !== true && { CpuShares: 256 }),
-      // In microseconds of each 100 ms. Unlike `NanoCpus`, it causes no error on a kernel without quotas.
+      // In microseconds of each 100 ms.
       ...(spec.processorPercent !== undefined && { CpuQuota: spec.processorPercent * 1000 }),
       // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a
       // database instead.

@@ -78,7 +78,7 @@ const START = 'the command starts Node, and then asks the plugin several times';
 const SCAN = 'it reads the containers and the files of the project again';
 const CHECKS = 'each step checks the pool and the backing file of each volume again';
 const WATCHES = 'after each start it watches the containers that have no health check';
-const RESTICS = 'restic starts several times, each in a container, and derives its key each time';
+const RESTICS = 'restic starts several times, each in a container';
 
 /** A large project has the limits of a small one: no command may fall further behind its plain tool. */
 export const COMMANDS = {
@@ -277,7 +277,7 @@ export const figures = {
     'backup of a directory: fixed cost': {
       isWork: true,
       slack: 1.3,
-      cause: 'restic starts three times, and derives its key for half a second each time',
+      cause: 'restic starts three times, each in a container',
     },
     'writers held, after 50,000 scattered writes': { isWork: true },
     'first backup of a volume in use': { slack: 1.5, cause: NOISY_RATE },

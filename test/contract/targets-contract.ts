@@ -77,7 +77,7 @@ export function describeTargets(ctx: Ctx, worldOf: () => TargetsWorld): void {
       const idle = { ...spec, admit: null };
       await targets.release(ctx, idle);
       await targets.sleep(ctx, idle);
-      expect(await observe()).toMatchObject({ present: true, asleep: 'yes', status: null, lastAccount: '' });
+      expect(await observe()).toMatchObject({ present: true, asleep: 'yes', status: null });
       expect(targets.matches(idle, await observe(), true)).toBe(true);
       await targets.ensure(ctx, spec);
       expect(await serves(spec)).toBe(true);

@@ -70,7 +70,7 @@ export interface Job {
   readonly hasNetwork?: boolean;
   /** An application waits for it, so it gets the normal share of the processor. */
   readonly isUrgent?: boolean;
-  /** The most that it gets of one processor. A kernel without quotas ignores it. */
+  /** The most that it gets of one processor. On a kernel without quotas, the job may fail to start. */
   readonly processorPercent?: number;
   /** The host name that the program sees. */
   readonly hostname?: string;

@@ -89,7 +89,7 @@ export function wholeBytesOf(disk: Disk): number {
  * Returns what a volume can take from its disk.
  *
  * Free space counts even if the backing file already has blocks for a part of it, because a file system does
- * not prefer them: ext4 took new blocks for most of the data that replaced deleted files. Only a backing file
+ * not prefer them: ext4 takes new blocks for most data that replaces deleted files. Only a backing file
  * without holes cannot grow. Blocks that it shares do not count here: they are not a part of the disk's free
  * space (dataplane/pools/claims.ts).
  */

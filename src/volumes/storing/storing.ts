@@ -69,7 +69,7 @@ export class Storing {
     createReplica: (ctx, { wanted }) => this.#createReplica(ctx, wanted.volume),
     growReplica: (ctx, { wanted }) => growReplica(ctx, this.#deps, wanted.volume),
     updateTarget: (ctx, situation) => this.#updateTarget(ctx, situation),
-    createTargetAsleep: (ctx, { wanted }) => this.#createTargetAsleep(ctx, wanted),
+    createTargetAsleep: (ctx, situation) => this.#createTargetAsleep(ctx, situation),
     recreateTarget: (ctx, { wanted }) => this.#recreateTarget(ctx, wanted),
     sleepTarget: (ctx, { wanted }) => this.#deps.targets.sleep(ctx, targetSpec(wanted, wanted.attachment)),
     markReady: (ctx, { wanted }) => this.#markReady(ctx, wanted.volume),
@@ -201,8 +201,11 @@ export class Storing {
     if (formatted !== volume.formatted) await records.change(ctx, volume, (now) => ({ ...now, formatted }));
   }
 
-  async #createTargetAsleep(ctx: Ctx, { volume, access }: WantedVolume): Promise<void> {
-    const { targets } = this.#deps;
+  async #createTargetAsleep(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
+    const { engine, targets } = this.#deps;
+    const { volume, access } = situation.wanted;
+    // Only a start waits for an engine that restarts.
+    if (!(await engine.answers(ctx))) return this.#ensureTarget(ctx, situation);
     const wanted = await this.#withUsablePortal(ctx, volume, access);
     const spec = targetSpec(wanted, null);
     await targets.release(ctx, spec);

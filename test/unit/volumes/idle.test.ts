@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { keys } from '../../../src/cluster/state/keys.js';
 import { records } from '../../../src/cluster/state/records.js';
+import { readNewVolume } from '../../../src/volumes/placement.js';
 import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';
@@ -68,6 +69,24 @@ it('a target falls asleep after VSM_IDLE, and mounts on its own host do not wake
   expect(isAsleep()).toBe(true);
   expect((await status()).vsm).toEqual(expect.stringContaining('asleep'));
 });
+
+it.each([
+  ['asleep', true],
+  ['awake', false],
+])(
+  'the target of a volume that an import fills begins %s if the engine answers: %s',
+  async (vsm, answers) => {
+    const { deps, service } = plugin;
+    vi.spyOn(deps.engine, 'answers').mockResolvedValue(answers);
+    const mark = { operation: 'one', kind: 'import', node: deps.node };
+    const request = { ...readNewVolume(ctx, deps, 'copy', {}), populating: { mark } };
+    await plugin.call(() => service.createFrom(ctx, request));
+    await checkAfter(1);
+    const { status: copy } = await plugin.call(() => service.get(ctx, 'copy'));
+    expect(copy.vsm).toBe(vsm);
+    expect(host.plane.world.asleep.has(copy.id ?? '')).toBe(answers);
+  },
+);
 
 it('the attachment of another host wakes it, and its time begins again with the release', async () => {
   await checkAfter(IDLE_MS);

@@ -8,6 +8,7 @@ import type { ResticCommands } from './commands.js';
 import { repositoryError } from './failures.js';
 import { parseLocation } from './location.js';
 import { configMessage } from './messages.js';
+import { RepositoryError } from './restic.js';
 
 /** Finds and creates repositories. Each call can throw a RepositoryError. */
 export interface RepositorySetup {
@@ -45,7 +46,13 @@ export function createSetup(commands: ResticCommands, jobs: Jobs): RepositorySet
     },
     async create(ctx, repository, isPasswordRandom) {
       const command = { words: ['init'], writes: true, avoidsCache: true };
-      await commands.run(ctx, repository, { ...command, ...(isPasswordRandom && FOR_CHEAP_KEY) });
+      try {
+        await commands.run(ctx, repository, { ...command, ...(isPasswordRandom && FOR_CHEAP_KEY) });
+      } catch (reason) {
+        if (!isPasswordRandom || reason instanceof RepositoryError || ctx.signal.aborted) throw reason;
+        // With cgroup v2, the engine cannot start such a job on a kernel without quotas.
+        await commands.run(ctx, repository, command);
+      }
     },
     async scanHostKeys(ctx, repository) {
       const location = parseLocation(repository.url);
