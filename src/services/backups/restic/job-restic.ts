@@ -72,7 +72,7 @@ const LIST_BATCH = 500;
 const MAX_LIST_CRASHES = 50;
 /** An append-only repository refuses each removal, so it gets only the first batch of many thousands. */
 const FORGET_BATCH = 100;
-/** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
+/** How long a check of the repository's ID stays valid. Each check costs a job. */
 const CHECKED_MS = 30_000;
 const MAX_LOCATED = 2000;
 

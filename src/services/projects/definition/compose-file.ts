@@ -18,7 +18,7 @@ import type { DeclaredMount } from '../model/deployment.js';
 import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { interpolate, type Variables } from './variables.js';
 
-/** Begins the names of volumes in the override files that earlier builds have written. */
+/** Begins the names of volumes in an override file of the plugin, which a user may still have. */
 const KEY_PREFIX = 'openebs-';
 
 /** Compose files that are read together. All paths are absolute. */
