@@ -1,6 +1,6 @@
 /**
- * Several backups in one restic snapshot (../format.ts). Each start of restic derives a key for half a
- * second, so a snapshot for each small place would make a backup cost by its mounts. Pure.
+ * Several backups in one restic snapshot (../format.ts). Each start of restic needs a container and derives a
+ * key, so a snapshot for each small place would make a backup cost by its mounts. Pure.
  *
  * INVARIANT: outside of this folder, each is a backup like any other, with an ID of its own. That ID has 160
  * bits of the snapshot's, so it cannot be forged either.
