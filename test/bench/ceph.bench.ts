@@ -20,12 +20,12 @@ import {
   statusOf,
   untilUsable,
 } from '../support/product.js';
-import { FILE_MIB, fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
+import { FILE_MIB, type Job, JOBS, writeFile } from './fio.js';
 import { requestsPerSecond } from './qemu-img.js';
-import { atLeast, atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
+import { atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
+import { compareInTurns } from './turns.js';
 
 const MIB = 2 ** 20;
-const SHARE = 0.6;
 let ceph: LabCeph;
 let host: LabHost;
 
@@ -117,20 +117,6 @@ async function qemuBench(image: string, { rw, block, depth }: Job, requests: num
   return requestsPerSecond(output, requests);
 }
 
-async function compareWithQemu(image: string, job: Job): Promise<void> {
-  // They take turns, for about a second each, because the speed of a machine changes within seconds.
-  const [ours, theirs]: [number[], number[]] = [[], []];
-  for (let round = 0; round < sized(3, 1); round += 1) {
-    ours.push(await fio(host, 'fio', job, 1));
-    theirs.push(await qemuBench(image, job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10)));
-  }
-  atLeast(`Ceph: ${nameOf(job)}`, median(ours), {
-    goal: SHARE * median(theirs),
-    unit: unitOf(job),
-    yardstick: `60 % of qemu-img bench (${median(theirs).toFixed(0)})`,
-  });
-}
-
 test('measures the memory', async () => {
   await createVolume(host, 'idle', { pool: 'ceph' });
   await startIdle(host, 'idle', 'idle');
@@ -162,7 +148,13 @@ test('measures reads and writes', async () => {
   const image = `openebs-${(await statusOf(host, 'direct')).id}`;
   // Ceph answers reads of unwritten parts faster.
   await ceph.rbd('bench', image, '--io-type=write', '--io-size=4M', `--io-total=${size}`);
-  for (const job of JOBS) await compareWithQemu(image, job);
+  await compareInTurns(JOBS, {
+    host,
+    rounds: sized(7, 1),
+    rowOf: (job) => `Ceph: ${job}`,
+    yardstick: 'qemu-img bench',
+    runYardstick: (job, requests) => qemuBench(image, job, requests),
+  });
   await host.ok('rm', '-f', 'fio');
   await untilReleased('io');
   await openebsOk(host, 'volume rm --now io direct');

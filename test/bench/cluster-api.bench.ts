@@ -19,7 +19,7 @@ import { startLabHost } from '../support/lab.js';
 import type { AskingHost } from './cluster-api-process.js';
 import { inspectionOf } from './fake-containers.js';
 import { rssMb } from './registrator-process.js';
-import { atLeast, atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
+import { atLeast, atMost, hasLongFigures, median, pairedMedian, report, sized, timedMs } from './table.js';
 import { nodeOptions } from './node-options.js';
 import { startAuthorityLink } from '../support/link.js';
 import { serveEngine } from '../../src/cluster/engines/own-engine.js';
@@ -219,14 +219,15 @@ test('measures "docker exec" and "docker cp" on another host', async () => {
       return BYTES / 1e3 / ms;
     };
     const [ours, yardstick]: [number[], number[]] = [[], []];
-    for (let round = 0; round < sized(3, 1); round += 1) {
+    for (let round = 0; round < sized(9, 1); round += 1) {
       ours.push(await rate(channel));
       yardstick.push(await rate(plain));
     }
+    const theirs = pairedMedian(ours, yardstick);
     atLeast(name, median(ours), {
-      goal: median(yardstick) / 2,
+      goal: theirs / 2,
       unit: 'MB/s',
-      yardstick: `half of Docker's own TLS port (${median(yardstick).toFixed(0)})`,
+      yardstick: `half of Docker's own TLS port (${theirs.toFixed(0)})`,
     });
   }
   await host.close();

@@ -24,7 +24,7 @@ import { PoolLab, typeOk, untilHealed } from '../support/replicated-pool.js';
 import { POOLS } from '../support/snapshots.js';
 import { count, COUNTING_ENGINE, type Counts } from './counts.js';
 import { FLUSHES, WORK } from './figures.js';
-import { atMost, hasLongFigures, isShort, report } from './table.js';
+import { atMost, hasLongFigures, isShort, median, report, sized } from './table.js';
 
 const SIZES = isShort ? [1] : hasLongFigures ? [1, 10, 40] : [1, 10];
 let host: LabHost;
@@ -48,7 +48,10 @@ async function reportFlushes(on: LabHost, kind: keyof typeof FLUSHES, pool: stri
     const countIn = (directory: string) =>
       countFlushes(on, disk, directory, commit, kind === 'replicated pool');
     const plain = await countIn(`${disk.directory}/directory`);
-    atMost(`flushes for a commit that ${commit}, ${kind}`, await countIn(data), {
+    // The regular work of the plugin, or of a file system, adds some flushes to one round now and then.
+    const counts: number[] = [];
+    for (let round = 0; round < sized(3, 1); round += 1) counts.push(await countIn(data));
+    atMost(`flushes for a commit that ${commit}, ${kind}`, median(counts), {
       goal: FLUSHES[kind][commit],
       unit: '',
       yardstick: `fixed; a directory needs ${plain.toFixed(1)}`,

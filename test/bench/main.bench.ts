@@ -15,10 +15,11 @@ import {
   startProductHost,
   statusOf,
 } from '../support/product.js';
-import { FILE_MIB, fio, type Job, JOBS, nameOf, unitOf, writeBuffered, writeFile } from './fio.js';
+import { FILE_MIB, type Job, JOBS, writeBuffered, writeFile } from './fio.js';
 import { delayConnections } from './latency.js';
 import { requestsPerSecond } from './qemu-img.js';
 import { atLeast, atMost, median, percentile, report, sized, timedMs } from './table.js';
+import { compareInTurns } from './turns.js';
 
 const ROUNDS = sized(9, 1);
 const MANY = sized(1000, 50);
@@ -170,20 +171,13 @@ async function qemuBench({ rw, block, depth }: Job, requests: number): Promise<n
   return requestsPerSecond(output, requests);
 }
 
-async function compareWithQemu(job: Job, condition = ''): Promise<void> {
-  // The speed of a machine changes within seconds. So they take turns, for about a second each, and each of
-  // our rounds is compared only with the one after it.
-  const [ours, shares]: [number[], number[]] = [[], []];
-  for (let round = 0; round < ROUNDS; round += 1) {
-    const rate = await fio(host, 'fio', job, 1);
-    ours.push(rate);
-    shares.push(rate / (await qemuBench(job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10))));
-  }
-  const theirs = median(ours) / median(shares);
-  atLeast(`iSCSI: ${nameOf(job)}${condition}`, median(ours), {
-    goal: 0.6 * theirs,
-    unit: unitOf(job),
-    yardstick: `60 % of qemu-img bench (${theirs.toFixed(0)})`,
+function compareWithQemu(jobs: readonly Job[], condition = ''): Promise<void> {
+  return compareInTurns(jobs, {
+    host,
+    rounds: ROUNDS,
+    rowOf: (job) => `iSCSI: ${job}${condition}`,
+    yardstick: 'qemu-img bench',
+    runYardstick: qemuBench,
   });
 }
 
@@ -192,7 +186,7 @@ test('measures reads and writes over iSCSI', async () => {
   await startIdle(host, 'fio', 'data');
   await writeFile(host, 'fio');
   await startYardstick();
-  for (const job of JOBS) await compareWithQemu(job);
+  await compareWithQemu(JOBS);
   const [ours, plain]: [number[], number[]] = [[], []];
   for (let round = 0; round < sized(5, 1); round += 1) {
     // The root of the container is a plain directory of the host.
@@ -214,11 +208,13 @@ test('measures iSCSI on a network with latency', async () => {
   );
   const network = await delayConnections(host, [(await statusOf(host, 'data')).target, '127.0.0.1:33260']);
   await startIdle(host, 'fio', 'data');
+  const jobs: Job[] = [
+    { rw: 'randread', block: '4k', depth: 32 },
+    { rw: 'randwrite', block: '4k', depth: 1 },
+  ];
   for (const ms of [1, 10]) {
     await network.setLatency(ms);
-    const condition = `, ${String(ms)} ms of latency`;
-    await compareWithQemu({ rw: 'randread', block: '4k', depth: 32 }, condition);
-    await compareWithQemu({ rw: 'randwrite', block: '4k', depth: 1 }, condition);
+    await compareWithQemu(jobs, `, ${String(ms)} ms of latency`);
   }
   expect(network.usedEndpoints()).toHaveLength(2);
   await host.ok('rm', '-f', 'fio', 'yardstick');
@@ -239,21 +235,22 @@ test('measures lookups of a thousand volumes while etcd is paused', async () => 
   onTestFinished(async () => {
     await host.ok('unpause', 'openebs-etcd');
   });
-  const calls: [method: string, rounds: number, body: (round: number) => unknown][] = [
-    // Enough calls for a few seconds, so that one busy moment does not decide their p99.
-    ['Get', sized(2000, 20), (round) => ({ Name: `many-${String(round % MANY)}` })],
-    ['List', sized(1000, 20), () => ({})],
-    ['Capabilities', sized(2000, 20), () => ({})],
+  const calls: [method: string, count: number, body: (round: number) => unknown][] = [
+    ['Get', sized(500, 20), (round) => ({ Name: `many-${String(round % MANY)}` })],
+    ['List', sized(300, 20), () => ({})],
+    ['Capabilities', sized(500, 20), () => ({})],
   ];
-  for (const [method, rounds, body] of calls) {
-    const times: number[] = [];
-    for (let round = 0; round < rounds; round += 1)
-      times.push(await timedMs(() => call(method, body(round))));
+  for (const [method, count, body] of calls) {
+    // One busy second would decide the p99 of all calls, but only that of one batch.
+    const batches = Array.from({ length: ROUNDS }, () => new Array<number>());
+    for (const times of batches)
+      for (let round = 0; round < count; round += 1)
+        times.push(await timedMs(() => call(method, body(round))));
     const name = `${method}, 1,000 volumes, etcd paused, p99`;
-    atMost(name, percentile(times, 0.99), {
+    atMost(name, median(batches.map((times) => percentile(times, 0.99))), {
       goal: method === 'List' ? 25 : 5,
       unit: 'ms',
-      yardstick: `fixed; median ${median(times).toFixed(2)} ms, including the connection`,
+      yardstick: `fixed; median ${median(batches.flat()).toFixed(2)} ms, including the connection`,
     });
   }
   // Right after these calls, it depends on when V8 has last collected. The plugin does that by itself

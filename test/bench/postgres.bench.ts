@@ -11,12 +11,12 @@ import type { LabHost } from '../support/lab.js';
 import { pgbench, POSTGRES_VOLUME, startPostgres } from '../support/pgbench.js';
 import { createVolume, inside, NO_TRASH } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
-import { atLeast, atMost, hasLongFigures, median, report, sized } from './table.js';
+import { atLeast, atMost, hasLongFigures, median, pairedMedian, report, sized } from './table.js';
 
 const DRIVERS = ['local', 'openebs', 'iscsi', 'protected', 'xfs', 'local-xfs'] as const;
 /** Many short rounds in turn, and their median: the speed of a shared machine changes within seconds. */
 const SECONDS = 1;
-const ROUNDS = sized(9, 1);
+const ROUNDS = sized(13, 1);
 /** Unit: 100,000 accounts. */
 const SCALE = sized(10, 1);
 let host: LabHost;
@@ -91,18 +91,19 @@ test('measures transactions per second', async () => {
         rates[driver].push(Number(/tps = ([\d.]+)/.exec(await inside(host, driver, run))?.[1]));
       }
     }
-    const [onExt4, onXfs] = [median(rates.local), median(rates['local-xfs'])];
-    for (const [name, own, percent, local] of [
-      ['PostgreSQL', rates.openebs, 90, onExt4],
-      ['PostgreSQL in a pool on XFS', rates.xfs, 90, onXfs],
-      ['PostgreSQL over iSCSI', rates.iscsi, 60, onExt4],
-      ['PostgreSQL in a protected directory', rates.protected, 85, onExt4],
-    ] as const)
+    for (const [name, own, percent, plain] of [
+      ['PostgreSQL', rates.openebs, 90, rates.local],
+      ['PostgreSQL in a pool on XFS', rates.xfs, 90, rates['local-xfs']],
+      ['PostgreSQL over iSCSI', rates.iscsi, 60, rates.local],
+      ['PostgreSQL in a protected directory', rates.protected, 85, rates.local],
+    ] as const) {
+      const local = pairedMedian(own, plain);
       atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, median(own), {
         goal: (percent / 100) * local,
         unit: 'tps',
         yardstick: `${String(percent)} % of a volume of the local driver (${local.toFixed(0)})`,
       });
+    }
   }
 });
 

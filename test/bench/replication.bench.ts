@@ -5,8 +5,9 @@ import { sleep } from '../support/exec.js';
 import { pgbench, POSTGRES_VOLUME, startPostgres } from '../support/pgbench.js';
 import { createVolume, NO_TRASH, runOn, startIdle } from '../support/product.js';
 import { commandsWith, PoolLab, SyncWriter, typeOk, untilHealed } from '../support/replicated-pool.js';
-import { FILE_MIB, fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
+import { FILE_MIB, type Job, JOBS, writeFile } from './fio.js';
 import { atLeast, atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
+import { compareInTurns } from './turns.js';
 
 const lab = new PoolLab({ settings: NO_TRASH });
 const measure = test.runIf(hasLongFigures);
@@ -75,15 +76,13 @@ measure('measures reads and writes', async () => {
   await typeOk(one, `docker openebs ceph rbd create openebs/direct --size=${String(FILE_MIB)}M`);
   // Ceph answers reads of unwritten parts faster.
   await rbdBench({ rw: 'write', block: '1M', depth: 4 }, FILE_MIB);
-  for (const job of JOBS) {
-    const volume = await fio(one, 'fio', job);
-    const direct = await rbdBench(job, sized(Math.ceil(3 * volume), job.depth * 10));
-    atLeast(`replicated pool: ${nameOf(job)}`, volume, {
-      goal: 0.6 * direct,
-      unit: unitOf(job),
-      yardstick: `60 % of rbd bench (${direct.toFixed(0)})`,
-    });
-  }
+  await compareInTurns(JOBS, {
+    host: one,
+    rounds: sized(5, 1),
+    rowOf: (job) => `replicated pool: ${job}`,
+    yardstick: 'rbd bench',
+    runYardstick: rbdBench,
+  });
   await one.ok('rm', '-f', 'fio');
 });
 

@@ -129,6 +129,14 @@ export function median(values: readonly number[]): number {
   return values.toSorted((one, other) => one - other)[Math.floor(values.length / 2)] ?? NaN;
 }
 
+/**
+ * Returns the value of a yardstick to compare `median(ours)` with. The speed of a machine changes within
+ * seconds, so each of our rounds is compared only with the same round of the yardstick.
+ */
+export function pairedMedian(ours: readonly number[], theirs: readonly number[]): number {
+  return median(ours) * median(theirs.map((value, round) => value / (ours[round] ?? NaN)));
+}
+
 export function percentile(values: readonly number[], share: number): number {
   return values.toSorted((one, other) => one - other)[Math.ceil(values.length * share) - 1] ?? NaN;
 }
