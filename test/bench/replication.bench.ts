@@ -43,11 +43,17 @@ async function usageOfDaemons(): Promise<{ seconds: number; megabytes: number }>
 }
 
 measure('measures an idle host', async () => {
-  const seconds = sized(30, 1);
-  const before = await usageOfDaemons();
-  await sleep(1000 * seconds);
-  const after = await usageOfDaemons();
-  const percent = (100 * (after.seconds - before.seconds)) / seconds;
+  // In several rounds, because the daemons of a new pool still have work at first.
+  const seconds = sized(10, 1);
+  const percents: number[] = [];
+  let after = await usageOfDaemons();
+  for (let round = 0; round < sized(9, 1); round += 1) {
+    const before = after;
+    await sleep(1000 * seconds);
+    after = await usageOfDaemons();
+    percents.push((100 * (after.seconds - before.seconds)) / seconds);
+  }
+  const percent = median(percents);
   atMost('replicated pool: processor of an idle host', percent, { goal: 3, unit: '%', yardstick: 'fixed' });
   atMost('replicated pool: memory of an idle host', after.megabytes, {
     goal: 360,
