@@ -60,7 +60,7 @@ mutate: ## plant small defects in the code that decides about data, and list tho
 	@plugin/dev/setup.sh test
 	@ONLY='$(ONLY)' AGAIN='$(AGAIN)' REPORT='$(REPORT)' node --import tsx test/mutate.ts
 
-bench: ## measure the speed (about 50 minutes), and fail if a figure breaks its limit; LONG=1 adds the slow figures, ONLY=WORD selects files
+bench: ## measure the speed (about an hour), and fail if a figure breaks its limit; LONG=1 adds the slow figures, ONLY=WORD selects files
 	@LONG='$(LONG)' ONLY='$(ONLY)' plugin/dev/bench.sh
 
 pictures: ## take the screenshot and record the terminal session of README.md: docs/pictures

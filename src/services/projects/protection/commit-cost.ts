@@ -5,7 +5,8 @@ import type { Core } from '../../core.js';
 const COSTS = {
   local:
     'a database does about 90 % of its present transactions or more, and half in a pool on ext4 with slow flushes',
-  replicated: 'each commit waits for three hosts. A database does about a fifth of its present transactions',
+  replicated:
+    'each commit waits for three hosts. A database does a fifth to a third of its present transactions',
   ceph: 'each commit waits for Ceph and the network. A database is usually much slower than on a local disk',
 };
 

@@ -13,7 +13,7 @@ it.each([
   ['default', 'about 90 %'],
   ['device', 'about 90 %'],
   ['image', '50 to 65 %'],
-  ['replicated', 'about a fifth'],
+  ['replicated', 'a fifth to a third'],
   ['ceph', 'waits for Ceph'],
 ])('says for the pool %s what the page of costs says', async (pool, figure) => {
   const top = mkdtempSync(join(tmpdir(), 'costs-'));
