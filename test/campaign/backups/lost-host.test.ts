@@ -1,4 +1,4 @@
-/** A host of a cluster is lost. The commands of docs/restore.md bring its volume back on another one. */
+/** A host of a cluster is lost. The commands of docs/cluster.md bring its volume back on another one. */
 import { expect, it, onTestFinished } from 'vitest';
 import { addRepository, startSftpServer } from '../../support/backup-servers.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
@@ -36,7 +36,9 @@ it(
     expect((await openebs(web2, 'backup restore db')).stderr).toContain(
       'docker openebs host rm --force web1',
     );
-    const page = blockOf('restore', 'host rm').replaceAll('sudo ', '').replace('restore db', '$& --yes');
+    const page = blockOf('cluster#lose-reboot-or-retire-a-host', 'host rm')
+      .replaceAll('sudo ', '')
+      .replace(/--project shop[^]*/, 'db --yes');
     await web2.shellOk(`set -e; export DOCKER_CONFIG=/run/docker-config\n${page}`, {
       timeoutMs: LONG_WAIT_MS,
     });
