@@ -175,6 +175,20 @@ it('a list notices what another program has changed since the last one', async (
   expect(await names(replica)).toEqual(['c', 'a']);
 });
 
+it.each([
+  ['unused', false],
+  ['in use', true],
+])('a list leaves out a snapshot whose file is the live one, which is %s', async (_, isUsed) => {
+  const replica = await create('xfs');
+  for (const name of ['a', 'b']) await take(replica, name);
+  const live = host.fileOf(replica);
+  if (isUsed) fs.linkSync(live, join(dirname(live), `used-${String(fs.statSync(live).ino)}.img`));
+  expect(await names(replica)).toEqual(['a', 'b']);
+  fs.rmSync(fileOf(replica, 'a'));
+  fs.linkSync(live, fileOf(replica, 'a'));
+  expect(await names(replica)).toEqual(['b']);
+});
+
 it('a canceled capture leaves nothing', async () => {
   const replica = await create('ext4');
   writeAt(replica, randomBytes(24 * MIB), 0);

@@ -100,6 +100,18 @@ function usedName(file: string, identity: string): string {
   return path.join(path.dirname(file), secondName(inodeOf(identity)));
 }
 
+/** False if no other directory has a hard link to the backing file. True if that is unknown. */
+export async function mayHaveOtherNames(file: string): Promise<boolean> {
+  try {
+    const { ino, nlink } = await lstat(file, { bigint: true });
+    if (nlink === 1n) return false;
+    const second = await lstat(path.join(path.dirname(file), secondName(String(ino))), { bigint: true });
+    return second.ino !== ino || second.nlink > 2n;
+  } catch {
+    return true;
+  }
+}
+
 function secondName(inode: string): string {
   return `used-${inode}.img`;
 }

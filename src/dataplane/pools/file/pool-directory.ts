@@ -18,12 +18,12 @@ import { claimedBytesOn } from './ledger.js';
  * Runs a call to a pool, with a time limit. Use it for each such call: other pools still work if the disk of
  * one does not answer.
  */
-export function onPool<T>(pool: string, operation: () => Promise<T>): Promise<T> {
+export function onPool<T>(pool: string, operation: (advance: () => void) => Promise<T>): Promise<T> {
   return onDisk(`pool ${pool}`, operation);
 }
 
 /** Like `onPool`, but explains the errors of Node.js. */
-export function readFromPool<T>(pool: string, read: () => Promise<T>): Promise<T> {
+export function readFromPool<T>(pool: string, read: (advance: () => void) => Promise<T>): Promise<T> {
   return onPool(pool, read).catch((reason: unknown) => {
     throw poolError(reason, pool);
   });

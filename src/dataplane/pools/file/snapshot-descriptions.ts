@@ -39,7 +39,8 @@ const known = new Map<string, Map<string, Known>>();
  * only if it has changed.
  */
 export async function readSnapshotDescription(directory: string): Promise<Description | undefined> {
-  const file = path.join(directory, DESCRIPTION_FILE);
+  // `path.join` would take as long as the call to the disk.
+  const file = `${directory}/${DESCRIPTION_FILE}`;
   const found = await unlessMissing(lstat(file));
   if (found === null) return undefined;
   const version = [found.dev, found.ino, found.size, found.ctimeMs].join(' ');

@@ -19,6 +19,7 @@ import {
   snapshotsDirectory,
   volumeOfUnfinished,
 } from './layout.js';
+import { mayHaveOtherNames } from './identity.js';
 import { eraseDirectory } from './keeper-jobs.js';
 import { type PoolPaths, writeToPool } from './pool-probe.js';
 import { identify, readFromPool } from './pool-directory.js';
@@ -59,24 +60,28 @@ export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string)
 }
 
 /**
- * Reads the directories of all snapshots of a replica, the oldest first. Each has its own time limit, because
- * there may be many.
+ * Reads the directories of all snapshots of a replica, the oldest first. A command on a project does that
+ * many times for each volume, so a snapshot usually costs only one call to the disk.
  */
-export async function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
+export function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
-  const list = () => unlessMissing(readdir(directory, { withFileTypes: true }));
-  // Skips directories that no command could name, such as a user's copy `first~`.
-  const names = ((await readFromPool(replica.pool, list)) ?? [])
-    .filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name))
-    .map(({ name }) => name);
-  forgetDescriptions(directory, new Set(names));
-  const entries: SnapshotEntry[] = [];
   const live = paths.view(backingFile(paths, replica));
-  await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
-    const entry = await readFromPool(replica.pool, () => readEntryIn(path.join(directory, name), live));
-    if (entry !== null) entries.push(entry);
+  return readFromPool(replica.pool, async (advance) => {
+    // Skips directories that no command could name, such as a user's copy `first~`.
+    const names = ((await unlessMissing(readdir(directory, { withFileTypes: true }))) ?? [])
+      .filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name))
+      .map(({ name }) => name);
+    forgetDescriptions(directory, new Set(names));
+    const mayBeLive = names.length > 0 && (await mayHaveOtherNames(live));
+    const entries: SnapshotEntry[] = [];
+    await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
+      const own = `${directory}/${name}`;
+      const entry = await (mayBeLive ? readEntryIn(own, live) : describeEntry(own));
+      advance();
+      if (entry !== null) entries.push(entry);
+    });
+    return entries.sort(byAge);
   });
-  return entries.sort(byAge);
 }
 
 /** Snapshots that a user has copied, or whose description is damaged, can have the same number. */
