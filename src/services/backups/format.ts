@@ -41,6 +41,8 @@ import { setupShape } from './repositories/saved-setup.js';
 
 /** Where a backup has the files of its volume. */
 export const DATA_PATH = '/data';
+/** Has the files that the plugin adds to a backup. */
+export const OWN_FILES_PATH = '/openebs';
 /** Where the backup of a volume has its `VolumeDescription`. */
 export const VOLUME_FILE = '/openebs/volume.json';
 /** Where the backup of a volume lists its sparse files, if it has any (plugin/roles/BackupFiles.pm). */

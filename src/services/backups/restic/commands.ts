@@ -134,6 +134,16 @@ export class ResticCommands {
     command: ResticCommand,
     maxBytes: number,
   ): Promise<string> {
+    return (await this.readBytes(ctx, repository, command, maxBytes)).toString();
+  }
+
+  /** Like `read`, for output that is no text. */
+  async readBytes(
+    ctx: Ctx,
+    repository: RepositoryAccess,
+    command: ResticCommand,
+    maxBytes: number,
+  ): Promise<Buffer> {
     const chunks: Buffer[] = [];
     let bytes = 0;
     const onOutput = (chunk: Buffer) => {
@@ -143,7 +153,7 @@ export class ResticCommands {
       throw repositoryError(this.attemptOn(repository), 'failed', detail);
     };
     await this.run(ctx, repository, { ...command, onOutput });
-    return Buffer.concat(chunks).toString();
+    return Buffer.concat(chunks);
   }
 
   async #jobOf(repository: RepositoryAccess, command: ResticCommand): Promise<Omit<Job, 'name'>> {

@@ -3,6 +3,7 @@ import path from 'node:path';
 import type { JobMount } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import {
+  type Backup,
   type BackupIdentity,
   DATA_PATH,
   INCOMPLETE_TAG,
@@ -20,6 +21,8 @@ import { originTagsOf, partTagOf, pathInPart, sharedHostOf, sharedTagsOf } from 
 /** Where a repository has a backup. */
 export interface Located {
   readonly snapshotId: string;
+  /** Known if a list has shown it. */
+  readonly type?: Backup['type'];
   /** Its name, if it shares the snapshot. */
   readonly part?: string;
   /** False also if that is unknown. */

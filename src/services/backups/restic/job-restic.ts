@@ -2,10 +2,10 @@
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { parseJson } from '../../../lib/json.js';
-import { literalPattern } from '../../../lib/paths.js';
+import { isWithin, literalPattern } from '../../../lib/paths.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import { RecentMap } from '../../../lib/recent-map.js';
-import { type Backup, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
+import { type Backup, OWN_FILES_PATH, OWN_TAG, SPARSE_LIST_FILE } from '../format.js';
 import {
   MAX_SPARSE_LIST_BYTES,
   parseSparseFiles,
@@ -35,6 +35,7 @@ import {
   restoreStatus,
   sizesOf,
 } from './messages.js';
+import { PartFiles } from './part-files.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -83,9 +84,11 @@ export class JobRestic implements Restic {
   readonly #checking = new Map<string, Promise<void>>();
   /** By the ID of a backup. That never changes, and a restore asks for each. */
   readonly #located = new RecentMap<string, Located>(MAX_LOCATED);
+  readonly #partFiles: PartFiles;
 
   constructor(parts: ResticParts) {
     this.#parts = parts;
+    this.#partFiles = new PartFiles(parts.commands);
   }
 
   async list(ctx: Ctx, repository: Repository, options?: ListOptions): Promise<Backup[]> {
@@ -121,6 +124,15 @@ export class JobRestic implements Restic {
       );
     this.#noteLocations(list, backups);
     return backups;
+  }
+
+  async typeOf(ctx: Ctx, repository: Repository, id: string): Promise<Backup['type'] | null> {
+    await this.#rejectOther(ctx, repository);
+    if (!this.#located.has(id)) {
+      const list = await this.#readList(ctx, repository, [id]);
+      this.#noteLocations(list, list.backups());
+    }
+    return this.#located.get(id)?.type ?? null;
   }
 
   async #readList(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {
@@ -314,8 +326,19 @@ export class JobRestic implements Restic {
 
   async readFile(ctx: Ctx, repository: Repository, { id, maxBytes, path }: FileRequest): Promise<string> {
     const { part, snapshotId } = await this.#locate(ctx, repository, id);
-    const words = ['dump', '--', snapshotId, part === undefined ? path : pathInPart(part, path)];
-    return this.#parts.commands.read(ctx, repository, { words }, maxBytes);
+    const there = part === undefined ? path : pathInPart(part, path);
+    const isShared = part !== undefined && isWithin(path, OWN_FILES_PATH);
+    const files = isShared ? await this.#partFiles.read(ctx, repository, snapshotId) : null;
+    if (files === null)
+      return this.#parts.commands.read(
+        ctx,
+        repository,
+        { words: ['dump', '--', snapshotId, there] },
+        maxBytes,
+      );
+    const content = files.get(there);
+    if (content !== undefined && content.length <= maxBytes) return content.toString();
+    throw this.#error(repository, `the file ${path} of backup ${id.slice(0, 8)} is missing or too large`);
   }
 
   async listFiles(
@@ -439,6 +462,7 @@ export class JobRestic implements Restic {
     for (const one of backups.slice(-MAX_LOCATED))
       this.#located.set(one.id, {
         snapshotId: list.snapshotIdOf(one),
+        type: one.type,
         ...(sharedPrefixOf(one.id) !== null && { part: one.name }),
         hasNoSparseList: list.hasNoSparseList(one),
       });

@@ -216,6 +216,8 @@ export interface Restic {
     ids?: readonly string[],
     options?: ListOptions,
   ): Promise<Backup[]>;
+  /** Null if there is no such backup. It may remember one that was removed, because an ID is a hash. */
+  typeOf(ctx: Ctx, repository: Repository, id: string): Promise<Backup['type'] | null>;
   /** Waits as long as a backup would, until no prune or the like has locked the repository. */
   awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */

@@ -7,6 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { VOLUME_ID } from '../../../dataplane/volume-id.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
+import { isEmptyOnHost } from '../../../lib/host-root.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
 import { plain } from '../../../lib/text.js';
@@ -129,8 +130,7 @@ async function rejectUnlessOfVolume(
   { repositories, restic }: BackupDeps,
   { backup: { id }, repository }: RestoreSource,
 ): Promise<void> {
-  const listed = await restic.listAll(ctx, await repositories.get(ctx, repository), [id], { isInUse: true });
-  if (listed.some((one) => one.id === id && one.type === 'volume')) return;
+  if ((await restic.typeOf(ctx, await repositories.get(ctx, repository), id)) === 'volume') return;
   const text = `repository ${repository} has no backup ${id.slice(0, 8)} of a volume: choose one from "docker openebs backup ls"`;
   throw new AppError('conflict', text);
 }
@@ -180,10 +180,12 @@ async function explainNoRoom(
  */
 async function empty(
   ctx: Ctx,
-  { jobs }: BackupDeps,
+  { jobs, paths }: BackupDeps,
   { id, parameters }: RunningPopulation<RestoreSource>,
   directory: string,
 ): Promise<void> {
+  // The job reports a directory that the host does not see.
+  if (parameters.target.isNew && (await isEmptyOnHost(paths.view, directory).catch(() => false))) return;
   const { code, errors } = await jobs.run(ctx, {
     name: `empty-${id}`,
     command: ['find', DATA_PATH, '-mindepth', '1', '-delete'],

@@ -130,6 +130,10 @@ export class FakeRestic implements Restic {
     );
   }
 
+  async typeOf(ctx: Ctx, repository: Repository, id: string): Promise<Backup['type'] | null> {
+    return (await this.listAll(ctx, repository, [id])).find((one) => one.id === id)?.type ?? null;
+  }
+
   async backup(ctx: Ctx, { name }: Repository, request: BackupRequest): Promise<Backup> {
     await this.#begin('backup', ctx);
     return this.#store(name, request, sha256(String(++this.#count)));

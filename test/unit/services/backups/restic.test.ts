@@ -14,9 +14,10 @@ import { AllowedRepositories } from '../../../../src/services/backups/restic/all
 import { buildRestic } from '../../../../src/services/backups/restic/build.js';
 import { lockOwnerOf } from '../../../../src/services/backups/restic/locks.js';
 import type { Restic } from '../../../../src/services/backups/restic/restic.js';
-import { sharedTagsOf } from '../../../../src/services/backups/restic/shared-snapshots.js';
+import { partIdOf, sharedTagsOf } from '../../../../src/services/backups/restic/shared-snapshots.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { Job, JobEnd } from '../../../../src/dataplane/jobs/jobs.js';
+import { writeTar } from '../../../../src/docker/tar.js';
 import { AppError } from '../../../../src/errors.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
@@ -240,6 +241,39 @@ describe('a list', () => {
     jobs = [];
     await restic.readFile(ctx, repository, { id: part!.id, path: '/data/file', maxBytes: 1 });
     expect(jobs.map(wordsOf)).toEqual([`dump ${ID} /data/media/file`]);
+  });
+
+  describe('with volumes that share a snapshot', () => {
+    const names = ['db', 'files'];
+    const ids = names.map((name) => partIdOf(ID, name));
+    const describeOne = (id: string, maxBytes = 100) =>
+      restic.readFile(ctx, repository, { id, path: '/openebs/volume.json', maxBytes });
+
+    beforeEach(() => {
+      const ofParts = names.flatMap((name) => [`part=${name}///1/1`, `origin=${name}/v1/v1`]);
+      const tags = [...sharedTagsOf(identity), ...ofParts];
+      const archive = writeTar(names.map((name) => ({ name: `openebs/${name}/volume.json`, content: name })));
+      scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify([{ ...snapshot, tags }]) });
+      scripts[`dump ${ID} /openebs/db`] = () => ({ code: 0, output: 'read alone' });
+      scripts['dump'] = () => ({ code: 0, output: archive.toString() });
+      scripts['restore'] = () => ({ code: 0 });
+    });
+
+    it('starts restic once for all types, and once for all descriptions and lists of sparse files', async () => {
+      for (const [index, id] of ids.entries()) {
+        expect(await restic.typeOf(ctx, repository, id)).toBe('volume');
+        expect(await describeOne(id)).toBe(names[index]);
+        await restic.restore(ctx, repository, { id, dataDirectory: '/volume' });
+      }
+      expect(['snapshots', 'dump', 'restore'].map((word) => jobsOf(word).length)).toEqual([1, 1, 2]);
+      expect(await restic.typeOf(ctx, repository, partIdOf(ID, 'other'))).toBeNull();
+      await expect(describeOne(ids[1]!, 2)).rejects.toThrow('is missing or too large');
+    });
+
+    it('reads the description of one if that of another is damaged', async () => {
+      scripts['dump'] = () => ({ code: 1, errors: ['Fatal: ciphertext verification failed'] });
+      expect(await describeOne(ids[0]!)).toBe('read alone');
+    });
   });
 });
 
