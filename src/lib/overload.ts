@@ -1,7 +1,7 @@
 /**
  * Notices when this process gets too little processor time. A time limit that expires then blames the wrong
- * party, and its retries make the process still later. So while it is overloaded, time limits run slower, and
- * background work waits for Docker's calls.
+ * party, and its retries make the process still later. So while it is overloaded, time limits run slower.
+ * Background work waits for Docker's calls already while it is busy.
  *
  * It measures how late a timer is, because that shows each cause: a quota, a busy host, a virtual machine
  * without credits, and the process's own backlog. Leases and the hold of writers do not use this clock.
@@ -140,9 +140,12 @@ export async function urgently<T>(call: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Waits while an overloaded process has urgent calls. Never call it in work that such a call may need. */
+/**
+ * Waits while a busy process has urgent calls: each of their many steps would queue behind other work. Never
+ * call it in work that such a call may need.
+ */
 export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
-  const mustWait = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
+  const mustWait = () => isBusy() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
   await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS, forMs: MAX_YIELD_MS }, () => !mustWait());
 }
 

@@ -81,9 +81,10 @@ export class VolumeTasks {
     const isUnused = () => isIdle() && !upkeep.isServing();
     this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
     // These two visit each volume.
-    const orOverloaded = (isSlow: () => boolean) => () => isSlow() || isOverloaded();
-    this.#startCheck(pace.checks, orOverloaded(isUnused), () => upkeep.checkBackingFiles(ctx));
-    this.#startCheck(pace.measurements, orOverloaded(isIdle), () => this.#measure());
+    const canFilesWait = () => isUnused() || isBusy();
+    const canMeasurementsWait = () => isIdle() || isOverloaded();
+    this.#startCheck(pace.checks, canFilesWait, () => upkeep.checkBackingFiles(ctx));
+    this.#startCheck(pace.measurements, canMeasurementsWait, () => this.#measure());
     // This check answers from memory while no container waits.
     this.#startCheck(pace.checks, never, () => waiting.check(ctx));
   }

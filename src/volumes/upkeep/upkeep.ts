@@ -6,6 +6,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { actionName, routineActions, type StreamItem } from '../../docker/docker-event.js';
 import { attempt } from '../../lib/attempt.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
+import { yieldToUrgentCalls } from '../../lib/overload.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { WorkQueue } from '../../lib/work-queue.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -88,6 +89,7 @@ export class Upkeep {
     const canWait = async (volume: VolumeRecord) =>
       isLeftToOperation(this.#deps, volume) || (volume !== sampled && (await this.#isSettled(ctx, volume)));
     const check = async (volume: VolumeRecord) => {
+      if (which === 'changed') await yieldToUrgentCalls(ctx.signal);
       if (ctx.signal.aborted || (which === 'changed' && (await canWait(volume)))) return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     };

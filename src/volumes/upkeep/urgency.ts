@@ -11,6 +11,7 @@ import type { ConnectedDeps } from '../connected-deps.js';
 import type { VolumeDeps } from '../deps.js';
 import { isInCutover } from '../records/moving.js';
 import { isRestoring, isStoredOn } from '../records/volume.js';
+import { isGrowing } from './check-steps.js';
 
 /** Returns the names of the volumes that need a check right after this Docker event. */
 export function urgentAfter(item: StreamItem, deps: VolumeDeps): string[] {
@@ -64,12 +65,15 @@ export function isUrgentAtStart(deps: VolumeDeps, volume: VolumeRecord): boolean
 
 /**
  * True if the regular checks leave the volume out, because they would prolong the operation that has it and
- * keeps this process busy. A volume with a problem needs their retries, and a target in use their restart.
+ * keeps this process busy, or that still fills it, so that no container can use it. A volume with a problem
+ * needs their retries, and a target in use their restart.
  */
 export function isLeftToOperation(deps: ConnectedDeps, volume: VolumeRecord): boolean {
   const { converger, node, records, work } = deps;
-  const { id, name, reservation } = volume;
-  if (reservation?.node !== node || !isStoredOn(volume, node) || !isBusy()) return false;
+  const { id, name, populating, reservation } = volume;
+  if (reservation?.node !== node || !isStoredOn(volume, node)) return false;
+  const isBeingFilled = populating?.operation === reservation.operation && !isGrowing(deps, volume);
+  if (!isBeingFilled && !isBusy()) return false;
   const isServed = records.isAttachedElsewhere(id, node) || converger.using.accessOf(id) === 'iscsi';
   return !isServed && !work.problems.has(name);
 }

@@ -52,8 +52,14 @@ it('a process that computes most of the time is busy, also if it keeps up', asyn
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
     await sleep(1);
   }
+  const order: string[] = [];
+  const mount = urgently(() => sleep(1)).then(() => order.push('mount'));
+  const report = yieldToUrgentCalls(new AbortController().signal).then(() => order.push('report'));
+  await mount;
   await stop();
   expect(isBusy()).toBe(false);
+  await report;
+  expect(order).toEqual(['mount', 'report']);
 });
 
 it('a limit of time follows the signal of its caller, until it is disposed', async () => {

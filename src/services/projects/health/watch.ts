@@ -7,6 +7,7 @@
 import { uptime } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
+import type { EngineInfo } from '../../../docker/about-engine.js';
 import { isManuallyStopped } from '../../../docker/boot-hold.js';
 import { inspectMembers } from '../../../docker/compose-objects.js';
 import { PROJECT_LABEL, ROLE_LABEL } from '../../../docker/container-labels.js';
@@ -14,7 +15,9 @@ import { isTransient, serviceOf } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import type { Container } from '../../../docker/shapes.js';
+import { yieldToUrgentCalls } from '../../../lib/overload.js';
 import { RecentMap } from '../../../lib/recent-map.js';
+import { reuseFor } from '../../../lib/shared-calls.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import type { ProjectDeps } from '../deps.js';
 import { stateUpTo } from '../rollback/target.js';
@@ -25,7 +28,7 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isProjectName } from '../model/name.js';
 import { CRASH_MEMORY_MS, type Crash, judgeContainer, LASTING_MS, type Verdict } from './faults.js';
 
-const DEBOUNCE_MS = 1000;
+const DEBOUNCE_MS = 2000;
 /** The end of a loop of crashes has no event. */
 const RECHECK_MS = 5000;
 /** After a boot, all containers start at once, and many fail until their database is up. */
@@ -67,7 +70,8 @@ export class HealthWatch {
     this.#projectRecords = projectRecords;
     this.#queue = new WorkQueue(life, {
       what: 'check whether a project works',
-      run: (project) => this.check(life, project),
+      // Each start of a container asks for a check, which inspects all others.
+      run: (project) => yieldToUrgentCalls(life.signal).then(() => this.check(life, project)),
       concurrency: 2,
       debounceMs: DEBOUNCE_MS,
     });
@@ -248,7 +252,8 @@ export class HealthWatch {
     members: readonly Container[],
     known: readonly FailedContainer[],
   ): Promise<Judged[]> {
-    const { waiting } = this.#deps;
+    const { engine, waiting } = this.#deps;
+    const readInfo = reuseFor(Infinity, () => engine.info(ctx));
     const verdicts: Judged[] = [];
     for (const container of members) {
       const name = nameOf(container);
@@ -256,7 +261,7 @@ export class HealthWatch {
       const history = {
         crashes: this.#runs.get(container.Id)?.crashes ?? [],
         wasRestarting: lastFault === 'keeps restarting',
-        isManuallyStopped: await this.#isManuallyStopped(ctx, container),
+        isManuallyStopped: await this.#isManuallyStopped(container, readInfo),
         wait: waiting.problems().find((one) => one.name === name)?.kind ?? null,
         // A restart of the plugin must not end the problem for a minute.
         startFailedForMs: lastFault === 'cannot start' ? Infinity : this.#noteFailedStart(container),
@@ -267,11 +272,11 @@ export class HealthWatch {
   }
 
   /** Docker's API does not say that. If its file does not either, the signals of `docker stop` count. */
-  async #isManuallyStopped(ctx: Ctx, { Id, State }: Container): Promise<boolean> {
+  async #isManuallyStopped({ Id, State }: Container, readInfo: () => Promise<EngineInfo>): Promise<boolean> {
     // The file also counts a signal that only made it reload, however long ago.
     if (State.Running || State.ExitCode === 0 || this.#runs.get(Id)?.hasEndedByItself === true) return false;
-    const { engine, paths } = this.#deps;
-    const { dataRoot } = await engine.info(ctx);
+    const { paths } = this.#deps;
+    const { dataRoot } = await readInfo();
     return (
       (await isManuallyStopped({ view: paths.view, dataRoot }, Id)) ?? [137, 143].includes(State.ExitCode)
     );

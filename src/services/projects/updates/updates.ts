@@ -42,6 +42,8 @@ import { isStopSignal, type Stop, stopOf } from './stops.js';
 const IMAGE_LABEL = 'com.docker.compose.image';
 /** How long a request waits for the snapshot of an update that has just begun. */
 const SETTLE_MS = 15_000;
+/** Each reading inspects all containers, and would delay the start of those that follow. */
+const MORE_STARTS_MS = 5000;
 const MAX_HARMLESS_RUNS = 100;
 const SIGKILL = '9';
 
@@ -186,8 +188,9 @@ export class Updates {
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
     const { creations } = this.#deps.definitions;
     if (action === 'start') creations.noteStart(this.#urgent, watched.project.definition, actorId);
-    if (action === 'start') this.#readings.add(name);
-    this.#queue.add(name);
+    const delayMs = watched.unstarted.size > 0 ? MORE_STARTS_MS : 0;
+    if (action === 'start') this.#readings.addAfter(name, delayMs);
+    this.#queue.addAfter(name, delayMs);
   }
 
   #onSignal(watched: Watched, event: DockerEvent): void {

@@ -134,22 +134,26 @@ it('creates a volume that nobody can use until it is complete', async () => {
   await expect(cluster.begin('copy')).rejects.toThrow('volume copy already exists');
 });
 
-it('the regular check leaves the volume of an operation alone only in a busy process, and if it has no problem', async () => {
+it('the regular check leaves the volume of an operation alone while that fills it, or keeps the process busy', async () => {
   const cluster = await PopulatingCluster.start();
   const holding = cluster.hold();
   const operation = await cluster.begin('copy');
   const goOn = await holding;
+  const { deps, work } = cluster.plugin('one');
   const findChecked = () =>
     cluster.on('one', async ({ upkeep }) => {
       using converge = vi.spyOn(VolumeWork.prototype, 'converge');
       await upkeep.reconcile(ctx, 'changed');
       return converge.mock.calls.map(([, name]) => name);
     });
-  expect(await findChecked()).toContain('copy');
-  using _busy = vi.spyOn(overload, 'isBusy').mockReturnValue(true);
+  const reservation = { operation: operation.id, kind: 'snapshot', node: 'one', hold: 'none' } as const;
+  await deps.records.reserve(ctx, deps.records.existing('db'), reservation);
   expect(await findChecked()).toEqual(['db']);
-  cluster.plugin('one').work.problems.set('copy', { text: 'its mount has failed' });
-  expect(await findChecked()).toContain('copy');
+  using _busy = vi.spyOn(overload, 'isBusy').mockReturnValue(true);
+  expect(await findChecked()).toEqual([]);
+  work.problems.set('copy', { text: 'its mount has failed' });
+  expect(await findChecked(), 'with a problem').toEqual(['copy']);
+  await deps.records.unreserve(ctx, 'db', operation.id);
   goOn();
   await cluster.ended(operation);
   expect(await findChecked()).toContain('copy');

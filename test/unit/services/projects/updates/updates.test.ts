@@ -410,3 +410,23 @@ describe('after the update of one service, that of another one', () => {
     expect(manifests.flatMap(({ update }) => update?.services)).toEqual(['db', 'web']);
   });
 });
+
+it('reads the containers of an update when the last one has started, and not after each start', async () => {
+  const names = ['one', 'two', 'three', 'four', 'five', 'six'];
+  const shop = await UpdatedShop.open({ db, ...Object.fromEntries(names.map((name) => [name, web])) });
+  shop.isSlow = true;
+  const { definitions, store } = shop.tracking;
+  const capture = definitions.capture.bind(definitions);
+  const runningAtCaptures = new Set<number>();
+  using _capture = vi.spyOn(definitions, 'capture').mockImplementation((...given) => {
+    const containers = [...shop.engine.containers.values()];
+    if (containers.every(({ id }) => !former.includes(id)))
+      runningAtCaptures.add(containers.filter(({ isRunning }) => isRunning).length);
+    return capture(...given);
+  });
+  const former = [...shop.engine.containers.values()].map(({ id }) => id);
+  await shop.composeUp({ recreates: true });
+  expect([...runningAtCaptures].filter((count) => count > 0)).toEqual([7]);
+  const { containers } = (await store.findDefinition('shop'))!;
+  expect(containers.filter(({ wasRunning }) => wasRunning)).toHaveLength(7);
+});
