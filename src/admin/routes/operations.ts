@@ -9,13 +9,24 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 
 /** Keeps `operation ls`, `status` and the dashboard short on a cluster with many schedules. */
 const LISTED_RESULTS = 50;
-/** How long a request waits for the end of an operation. Its caller shows the progress in between. */
-const WAIT_MS = 500;
+/**
+ * How long a request waits for the end of an operation, or for its next step. Its caller shows the progress
+ * in between. Each request needs a watch, and an operation can last for hours.
+ */
+const WAIT_MS = 2000;
 
 export function operationRoutes(ctx: Ctx, operations: Operations, records: VolumeRecords) {
   const find = (id: string, wait: 'end' | undefined) => {
     const findNow = () => operations.find(ctx, id);
-    return wait ? operations.awaitEnd(withDeadline(ctx, WAIT_MS), id).catch(findNow) : findNow();
+    if (!wait) return findNow();
+    const nextStep = new AbortController();
+    const signal = AbortSignal.any([withDeadline(ctx, WAIT_MS).signal, nextStep.signal]);
+    let first: OperationRecord | undefined;
+    const onChange = (now: OperationRecord) => {
+      first ??= now;
+      if (now.step !== first.step) nextStep.abort();
+    };
+    return operations.awaitEnd({ ...ctx, signal }, id, onChange).catch(findNow);
   };
   return [
     get('/v1/operations', {
