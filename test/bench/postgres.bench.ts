@@ -1,7 +1,8 @@
 /**
  * Compares PostgreSQL on a volume, directly and over iSCSI, and in a directory that `project protect` has
  * converted, with Docker's local driver: a plain directory on the same disk. A volume in a pool on XFS is
- * compared with a plain directory on XFS.
+ * compared with a plain directory on XFS. `protect` ends with a snapshot, and a commit into a block that a
+ * snapshot has costs more. So `rewritten` is a protected directory whose log was written once since then.
  */
 import { afterAll, beforeAll, test } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../soak/image.js';
@@ -13,7 +14,7 @@ import { createVolume, inside, NO_TRASH } from '../support/product.js';
 import { heldMsOf, makeSharingPool, takeSnapshot } from '../support/snapshots.js';
 import { atLeast, atMost, hasLongFigures, median, pairedMedian, report, sized } from './table.js';
 
-const DRIVERS = ['local', 'openebs', 'iscsi', 'protected', 'xfs', 'local-xfs'] as const;
+const DRIVERS = ['local', 'openebs', 'iscsi', 'protected', 'rewritten', 'xfs', 'local-xfs'] as const;
 /** Many short rounds in turn, and their median: the speed of a shared machine changes within seconds. */
 const SECONDS = 1;
 const ROUNDS = sized(13, 1);
@@ -38,7 +39,7 @@ afterAll(async () => {
 /** Starts the database of a driver, in a container of that name, and fills it. */
 async function startDatabase(driver: (typeof DRIVERS)[number]): Promise<void> {
   const project = new Application(host, driver);
-  const isDirectory = driver === 'protected';
+  const isDirectory = driver === 'protected' || driver === 'rewritten';
   const db = {
     image: 'soak',
     pull_policy: 'never',
@@ -64,6 +65,16 @@ async function startDatabase(driver: (typeof DRIVERS)[number]): Promise<void> {
   if (!isDirectory) return;
   await project.run('docker openebs project protect --yes --convert ./data -o backup=none');
   await untilReady();
+  if (driver === 'rewritten') await rewriteLog(driver);
+}
+
+/** A switch writes the rest of a file of the log, and a checkpoint lets PostgreSQL use the files again. */
+async function rewriteLog(container: string): Promise<void> {
+  const psql = (statement: string) =>
+    inside(host, container, `${bin}/psql -h /tmp -Atc '${statement}' postgres`);
+  const files = Number(await psql('select count(*) from pg_ls_waldir()'));
+  for (let file = 0; file < files; file += 1) await psql('select txid_current(), pg_switch_wal()');
+  await psql('checkpoint');
 }
 
 test('measures transactions per second', async () => {
@@ -82,6 +93,7 @@ test('measures transactions per second', async () => {
       openebs: [],
       iscsi: [],
       protected: [],
+      rewritten: [],
       xfs: [],
       'local-xfs': [],
     };
@@ -96,6 +108,7 @@ test('measures transactions per second', async () => {
       ['PostgreSQL in a pool on XFS', rates.xfs, 90, rates['local-xfs']],
       ['PostgreSQL over iSCSI', rates.iscsi, 60, rates.local],
       ['PostgreSQL in a protected directory', rates.protected, 85, rates.local],
+      ['PostgreSQL in a protected directory whose log is rewritten', rates.rewritten, 85, rates.local],
     ] as const) {
       const local = pairedMedian(own, plain);
       atLeast(`${name}, ${String(clients)} client${clients > 1 ? 's' : ''}`, median(own), {
