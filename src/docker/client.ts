@@ -253,12 +253,9 @@ export abstract class DockerClient {
     volume: string,
     which: 'running' | 'by name' | 'all' = 'running',
   ): Promise<string[]> {
-    const found = await possibleUsers(
-      ctx,
-      this,
-      [volume],
-      which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING,
-    );
+    const found = await (which === 'by name'
+      ? this.list(ctx, 'containers', { volume: [volume], status: MOUNTING })
+      : possibleUsers(ctx, this, [volume], which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING));
     // The engine's filter also finds similar names, paths in the container, and local volumes.
     const isUse = (mount: Mount) =>
       (mount.Name === volume && mount.Driver !== 'local') ||

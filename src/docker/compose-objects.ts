@@ -4,6 +4,7 @@ import { type DockerClient, inspectContainers, projectFilter } from './client.js
 import { type ComposeSource, composeSourceOf, HOME_LABEL } from './compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { isTransient, serviceOf } from './container-spec.js';
+import { nameOf } from './containers.js';
 import {
   inDependencyOrder,
   saveContainer,
@@ -38,16 +39,45 @@ export async function observeContainers(
 }
 
 /**
+ * Like `observeContainers`, for a caller that needs only what never changes in a container, and its name. It
+ * takes these from `known` if that has all containers.
+ */
+export async function recognizeContainers(
+  ctx: Ctx,
+  engine: DockerClient,
+  project: string,
+  known: readonly SavedContainer[],
+): Promise<ObservedContainers> {
+  const listed = await listMembers(ctx, engine, project);
+  const containers = known.filter(({ id, name }) =>
+    listed.some((one) => one.Id === id && nameOf(one) === name),
+  );
+  const origin = containers.length === listed.length ? await originOfListed(ctx, engine, listed) : null;
+  return origin ? { containers, ...origin } : observeContainers(ctx, engine, project);
+}
+
+/**
  * Like `observeContainers`, without the containers, so it inspects only the newest ones. Null if there is
  * none.
  */
 export async function observeOrigin(ctx: Ctx, engine: DockerClient, project: string): Promise<Origin | null> {
-  const listed = await listMembers(ctx, engine, project);
+  return originOfListed(ctx, engine, await listMembers(ctx, engine, project));
+}
+
+async function originOfListed(
+  ctx: Ctx,
+  engine: DockerClient,
+  listed: readonly ContainerSummary[],
+): Promise<Origin | null> {
   const ofServices = listed.filter((one) => serviceOf(one) !== '');
   // A list has the time of creation only in whole seconds.
   const newest = Math.max(...ofServices.map(({ Created }) => Created));
   const candidates = ofServices.filter(({ Created }) => Created === newest);
-  const members = await inspectListed(ctx, engine, candidates);
+  // One `up` creates many in a second, all with the same origin.
+  const keyOf = ({ Labels }: ContainerSummary) =>
+    JSON.stringify([composeSourceOf(Labels), Labels[HOME_LABEL]]);
+  const isOneOrigin = new Set(candidates.map(keyOf)).size === 1;
+  const members = await inspectListed(ctx, engine, isOneOrigin ? candidates.slice(0, 1) : candidates);
   if (members.length > 0) return originOf(ctx, engine, members);
   const all = await inspectListed(ctx, engine, listed);
   return all.length > 0 ? originOf(ctx, engine, all) : null;

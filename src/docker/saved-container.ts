@@ -272,7 +272,8 @@ export function inDependencyOrder<T extends SavedContainer>(containers: readonly
   const visit = (container: T) => {
     if (visited.has(container)) return;
     visited.add(container);
-    for (const other of containers) if (dependenciesOf(container, [other]).length > 0) visit(other);
+    const needed = new Set(dependenciesOf(container, containers).map((one) => one.container));
+    for (const other of containers) if (needed.has(other)) visit(other);
     ordered.push(container);
   };
   containers.forEach(visit);

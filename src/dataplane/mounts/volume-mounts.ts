@@ -5,18 +5,22 @@ import path from 'node:path';
 import { findParentProcess } from '../../lib/host-root.js';
 import { readKernelFile } from '../../lib/kernel-files.js';
 import { type MountEntry, parseMountInfo } from '../../lib/mount-info.js';
-import { reusingLast } from '../../lib/shared-calls.js';
+import { FreshCalls, reusingLast } from '../../lib/shared-calls.js';
 import { DATA_DIRECTORY } from './mountpoints.js';
 
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
 
 const parseHostMounts = reusingLast(parseMountInfo);
+/** By the host's /proc. The kernel needs milliseconds for the table, and a project asks for each volume. */
+const readings = new FreshCalls<readonly MountEntry[]>();
 
 /** Returns the mounts from which containers get theirs. There are none outside of a managed plugin. */
-export async function readHostMounts(view: View): Promise<readonly MountEntry[]> {
-  const parent = await findParentProcess(view);
-  return parent === null ? [] : parseHostMounts(await readKernelFile(path.join(parent, 'mountinfo')));
+export function readHostMounts(view: View): Promise<readonly MountEntry[]> {
+  return readings.run(view('/proc'), async () => {
+    const parent = await findParentProcess(view);
+    return parent === null ? [] : parseHostMounts(await readKernelFile(path.join(parent, 'mountinfo')));
+  });
 }
 
 /** Returns null if the host has no such process any more. */

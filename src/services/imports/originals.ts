@@ -250,7 +250,7 @@ export class Originals {
   }
 
   async #find(ctx: Ctx, name: string): Promise<Volume | undefined> {
-    return (await this.#engine.list(ctx, 'volumes')).find((one) => one.Name === name);
+    return (await this.#engine.list(ctx, 'volumes', { name: [name] })).find((one) => one.Name === name);
   }
 }
 

@@ -48,7 +48,12 @@ interface Parsed<Value> {
 /** By project and file. */
 type ParsedFiles<Value> = Map<string, Map<string, Parsed<Value>>>;
 
-/** Work on a project lists its snapshots several times, and parsing one takes milliseconds. */
+interface ParsedDefinition {
+  readonly text: string;
+  readonly definition: Definition | null;
+}
+
+/** Work on a project reads its files several times, and parsing one takes milliseconds. */
 const PROJECTS_IN_MEMORY = 4;
 
 /**
@@ -63,6 +68,7 @@ export class ProjectStore {
   readonly #changes = new Map<string, number>();
   readonly #manifests: ParsedFiles<Manifest> = new RecentMap(PROJECTS_IN_MEMORY);
   readonly #outlines: ParsedFiles<Outline> = new Map();
+  readonly #definitions = new RecentMap<string, ParsedDefinition>(PROJECTS_IN_MEMORY);
   readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(directory: string) {
@@ -200,7 +206,13 @@ export class ProjectStore {
 
   /** Returns null if it is missing or damaged. The next capture then writes it again. */
   async findDefinition(project: string): Promise<Definition | null> {
-    return definitionFormat.decodeOrNull(await this.#text(project, DEFINITION));
+    const text = await this.#text(project, DEFINITION);
+    if (text === null) return null;
+    const last = this.#definitions.get(project);
+    if (last?.text === text) return last.definition;
+    const definition = definitionFormat.decodeOrNull(text);
+    this.#definitions.set(project, { text, definition });
+    return definition;
   }
 
   saveDefinition(definition: Definition): Promise<void> {

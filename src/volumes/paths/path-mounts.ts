@@ -195,7 +195,8 @@ export class PathMounts {
       const former = pathList.of(mount.volume);
       await pathMounter.guard(ctx, mount.path);
       if (former && former.path !== mount.path) await pathMounter.unbind(ctx, former.path);
-      await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
+      // The engine starts programs to answer, while containers wait. `#checkContainers` follows a change.
+      if (pathList.all().length === 0) await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
       await pathList.put(mount);
       await pathList.checkLinks((named, path) => pathMounter.leadsTo(named, path));
       await failPoint('after a path is listed');

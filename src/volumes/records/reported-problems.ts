@@ -13,18 +13,21 @@ export interface ReportedProblem {
   readonly isLost: boolean;
 }
 
-/** Asks shared state. Null if the node reports no problem of this volume, or if its plugin does not run. */
-export async function readProblem(
+/** By the name of the volume. */
+export type ProblemsOfHost = ReadonlyMap<string, Omit<ReportedProblem, 'node'>>;
+
+/** Asks shared state. There are none if the plugin of the node does not run. */
+export async function readProblems(
   ctx: Ctx,
   state: Pick<State, 'get'>,
   node: string,
-  name: string,
-): Promise<Omit<ReportedProblem, 'node'> | null> {
+): Promise<ProblemsOfHost> {
   const alive = await state.get(ctx, keys.alive(node));
   const record = await state.get(ctx, keys.node(node));
-  const problems = alive && record && currentProblems(alive, record);
-  const problem = problems?.volumes[name];
-  return problem ? { problem, isLost: problems.lost?.includes(name) === true } : null;
+  const { lost = [], volumes = {} } = (alive && record && currentProblems(alive, record)) ?? {};
+  return new Map(
+    Object.entries(volumes).map(([name, problem]) => [name, { problem, isLost: lost.includes(name) }]),
+  );
 }
 
 /** Returns the problems in a node's record, or undefined if the process that reported them no longer runs. */

@@ -28,7 +28,7 @@ import {
 } from '../../cluster/state/records.js';
 import { isInCutover } from './moving.js';
 import { needsMark, type RemovalOptions, withMark } from './removal-mark.js';
-import { readProblem, type ReportedProblem } from './reported-problems.js';
+import { type ProblemsOfHost, readProblems, type ReportedProblem } from './reported-problems.js';
 import {
   beingRemovedError,
   incompleteVolumeError,
@@ -96,8 +96,13 @@ export class VolumeRecords extends KnownVolumes {
   async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
     const node = controllerOf(volume);
     if (node === null) return null;
-    const found = await readProblem(ctx, this.#state, node, volume.name);
-    return found && { ...found, node: this.nodeName(node) };
+    const found = (await this.problemsOn(ctx, node)).get(volume.name);
+    return found ? { ...found, node: this.nodeName(node) } : null;
+  }
+
+  /** Like `reportedProblem`, for all volumes of a host. */
+  problemsOn(ctx: Ctx, node: string): Promise<ProblemsOfHost> {
+    return readProblems(ctx, this.#state, node);
   }
 
   /**

@@ -145,7 +145,8 @@ export class Definitions {
     const isNew = ({ id }: SavedContainer) => !stored?.containers.some((one) => one.id === id);
     if (stored && definition.containers.some(isNew))
       await this.#beforeNewContainers?.(ctx, stored, definition);
-    if (JSON.stringify(definition) !== JSON.stringify(stored))
+    // The stored one has its fields in another order, and none that is undefined.
+    if (!isDeepStrictEqual(JSON.parse(JSON.stringify(definition)), stored))
       await this.#deps.store.saveDefinition(definition);
     if (stored) this.#replicas.note(stored, definition);
     this.creations.noteCaptured(definition);

@@ -6,6 +6,7 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
+import { controllerOf } from '../../../volumes/records/volume.js';
 import { describeUnhidden, type Imports, type KeptOriginal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { parseProjectName } from '../model/name.js';
@@ -71,7 +72,9 @@ export class ProjectOriginals {
 
   /** Leaves out those of an import that still runs. */
   async list(ctx: Ctx, project: string): Promise<OriginalView[]> {
-    return Promise.all((await this.#find(ctx, project)).map((one) => this.#viewOf(ctx, one)));
+    const originals = await this.#find(ctx, project);
+    const withData = await this.#findVolumesWithData(ctx, originals);
+    return originals.map((one) => this.#viewOf(one, withData));
   }
 
   /**
@@ -84,7 +87,7 @@ export class ProjectOriginals {
     const failures: string[] = [];
     await forEachConcurrently(originals, AT_ONCE, async (original) => {
       try {
-        const view = await this.#viewOf(ctx, original);
+        const view = this.#viewOf(original, await this.#findVolumesWithData(ctx, [original]));
         await this.#imports.originals.delete(ctx, original);
         deleted.set(original, view);
         await this.#forget(project, original);
@@ -125,19 +128,25 @@ export class ProjectOriginals {
     return this.#deps.store.changeOriginals(project, (now) => without(now, [original]));
   }
 
-  async #viewOf(ctx: Ctx, original: ProjectOriginal): Promise<OriginalView> {
+  #viewOf(original: ProjectOriginal, withData: readonly string[]): OriginalView {
     const { node, records } = this.#deps;
     const { bytes, isExported, kind, name, since, volume } = original;
-    const mayBeOnlyCopy = !isExported && !(await this.#hasData(ctx, volume));
+    const mayBeOnlyCopy = !isExported && !withData.includes(volume.id);
     return { kind, name, bytes, since, host: records.nodeName(node), volume: volume.name, mayBeOnlyCopy };
   }
 
-  /** A later volume with the same name may be empty. */
-  async #hasData(ctx: Ctx, { id, name }: KeptOriginal['volume']): Promise<boolean> {
+  /** Returns their IDs, because a later volume with the same name may be empty. */
+  async #findVolumesWithData(ctx: Ctx, originals: readonly ProjectOriginal[]): Promise<string[]> {
     const { records } = this.#deps;
-    const volume = await records.fetchRecord(ctx, name);
-    if (volume?.id !== id || volume.populating !== undefined) return false;
-    return (await records.reportedProblem(ctx, volume))?.isLost !== true;
+    const names = originals.filter(({ isExported }) => !isExported).map(({ volume }) => volume.name);
+    const found = await Promise.all(names.map((name) => records.fetchRecord(ctx, name)));
+    const filled = found.flatMap((volume) => (volume && volume.populating === undefined ? volume : []));
+    const ids: string[] = [];
+    for (const [node, volumes] of Map.groupBy(filled, controllerOf)) {
+      const problems = node === null ? null : await records.problemsOn(ctx, node);
+      ids.push(...volumes.filter(({ name }) => problems?.get(name)?.isLost !== true).map(({ id }) => id));
+    }
+    return ids;
   }
 }
 

@@ -40,8 +40,9 @@ export async function checkRollback(
   const problems = await findHostProblems(ctx, deps, target, now);
   if (problems.length > 0) throw refusal(target, problems.join('; '));
   const checked = { target, now, outsiders: await findOutsiders(ctx, deps, now) };
-  for (const volume of volumes)
-    if (removed.includes(volume) || knownVolume(deps, volume)) await checkVolume(ctx, deps, checked, volume);
+  const existing = volumes.filter((volume) => removed.includes(volume) || knownVolume(deps, volume));
+  await Promise.all(existing.map(({ name }) => deps.pathMounts.rejectMountsBelow(name)));
+  for (const volume of existing) await checkVolume(ctx, deps, checked, volume);
   for (const { name } of await findReturningLocals(ctx, deps, target)) {
     const record = deps.records.volume(name);
     if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed: true });
@@ -162,7 +163,6 @@ async function checkVolume(
       checked.target,
       `a volume of the driver ${inspected.Driver} has the name of its volume ${name}, and the plugin cannot rename it. Copy the files that you need out of it before you remove it, and repeat the rollback`,
     );
-  await deps.pathMounts.rejectMountsBelow(name);
   const isRenamed = own?.name !== name;
   for (const record of isRenamed ? [own, holder] : [own])
     if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed });

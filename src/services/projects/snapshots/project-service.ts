@@ -19,7 +19,7 @@ import { type Deployment, isOutside } from '../model/deployment.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import { isProjectName, parseProjectName } from '../model/name.js';
 import { existingDirectories, type Manifest } from '../model/manifest.js';
-import { observeContainers } from '../../../docker/compose-objects.js';
+import { recognizeContainers } from '../../../docker/compose-objects.js';
 import { observeProject, rejectIfJustUpdated, withImages } from '../observation.js';
 import { observeProjectVolumes } from '../observed-volumes.js';
 import type {
@@ -96,13 +96,13 @@ export class ProjectService implements ProjectRequests {
   }
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
-    const { store, node } = this.#deps;
+    const { engine, store, node } = this.#deps;
     const isSettled = await this.#updates.settled(ctx, parseProjectName(project));
-    const observed = await observeContainers(ctx, this.#deps.engine, project);
+    const stored = await store.findDefinition(project);
+    const observed = await recognizeContainers(ctx, engine, project, stored?.containers ?? []);
     const { containers } = observed;
     const { manifests, damaged } = await store.list(project);
     const snapshots = manifests.filter(({ state }) => state === 'complete');
-    const stored = await store.findDefinition(project);
     const lastContainers = containers.length > 0 ? containers : (stored?.containers ?? []);
     const last = stored?.deployment ?? snapshots.at(-1)?.deployment;
     const { source, home = node } = observed.source.files.length === 0 && last ? last : observed;
@@ -180,7 +180,8 @@ export class ProjectService implements ProjectRequests {
   ): Promise<Deployment | null> {
     const deps = this.#deps;
     if (onDisk === undefined) return this.#storedUnlessSame(ctx, project, undefined);
-    const { containers } = await observeContainers(ctx, deps.engine, project);
+    const known = (await deps.store.findDefinition(project))?.containers ?? [];
+    const { containers } = await recognizeContainers(ctx, deps.engine, project, known);
     const present = await withImages(ctx, deps, onDisk);
     return isProvenBy(present, containers) ? present : this.#storedUnlessSame(ctx, project, present);
   }

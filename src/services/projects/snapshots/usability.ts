@@ -76,7 +76,9 @@ export class UsabilityCheck {
    * @throws `unavailable` if its host is down
    */
   snapshotsOf(volume: string): Promise<Snapshot[]> {
-    const answer = this.#snapshots.get(volume) ?? this.#deps.snapshots.list(this.#limited, volume);
+    const answer =
+      this.#snapshots.get(volume) ??
+      unlessAborted(this.#deps.snapshots.list(this.#limited, volume), this.#limited.signal);
     this.#snapshots.set(volume, answer);
     return answer;
   }
@@ -112,7 +114,7 @@ export class UsabilityCheck {
       };
     const reference = `${record.name}@${manifest.name}`;
     try {
-      const all = await unlessAborted(this.snapshotsOf(record.name), this.#limited.signal);
+      const all = await this.snapshotsOf(record.name);
       if (all.some((snapshot) => belongsToManifest(manifest, snapshot)))
         return record.name === volume.name
           ? { is: 'ready', reference }

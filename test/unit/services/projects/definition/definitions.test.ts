@@ -1,9 +1,11 @@
 /** What a host remembers of a protected project when its user changes it. */
 import { expect, it, vi } from 'vitest';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
+import { observeContainers, recognizeContainers } from '../../../../../src/docker/compose-objects.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
 import { notesOnDefinition } from '../../../../../src/services/projects/inspection.js';
 import { packComposeFiles } from '../../../../../src/services/projects/sending/compose-files.js';
+import { ProjectStore } from '../../../../../src/services/projects/store.js';
 import { asEngine } from '../../../../fakes/memory-engine.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
@@ -36,6 +38,36 @@ it('forgets a service that was removed, and keeps the files from which the other
   const { containers, deployment } = (await inspect(host)).definition;
   expect(containers.map(({ service }) => service)).toEqual(['app']);
   expect(textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE))).toBe(deployed);
+});
+
+it('writes the definition only if it has changed', async () => {
+  const host = await startWiki();
+  await inspect(host);
+  using save = vi.spyOn(ProjectStore.prototype, 'saveDefinition');
+  await inspect(host);
+  expect(save).not.toHaveBeenCalled();
+  await addService(host, 'worker', []);
+  await inspect(host);
+  expect(save).toHaveBeenCalledOnce();
+});
+
+it('recognizes the containers of the definition, but neither a new one nor one with another name', async () => {
+  const host = await startWiki();
+  await addService(host, 'worker', []);
+  const { containers } = (await inspect(host)).definition;
+  const recognize = async (known: typeof containers) => {
+    using inspections = vi.spyOn(host.engine, 'inspect');
+    const found = await recognizeContainers(ctx, host.engine, 'wiki', known);
+    const count = inspections.mock.calls.filter(([, collection]) => collection === 'containers').length;
+    return { count, names: found.containers.map(({ name }) => name), source: found.source };
+  };
+  const { containers: present, source } = await observeContainers(ctx, host.engine, 'wiki');
+  const names = present.map(({ name }) => name);
+  expect(await recognize(containers)).toEqual({ count: 1, names, source });
+  expect(await recognize(containers.slice(1))).toMatchObject({ names, source });
+  expect(await recognize(containers.map((one) => ({ ...one, name: 'former' })))).toMatchObject({ names });
+  await remove(host, 'worker');
+  expect((await recognize(containers)).names).toEqual(names.filter((name) => name !== 'worker'));
 });
 
 it('closes the gap of a missing file when the file is there', async () => {
