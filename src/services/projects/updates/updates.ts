@@ -42,7 +42,7 @@ import { isStopSignal, type Stop, stopOf } from './stops.js';
 const IMAGE_LABEL = 'com.docker.compose.image';
 /** How long a request waits for the snapshot of an update that has just begun. */
 const SETTLE_MS = 15_000;
-/** Each reading inspects all containers, and would delay the start of those that follow. */
+/** An inspection of the whole project after each start would delay the starts that follow. */
 const MORE_STARTS_MS = 5000;
 const MAX_HARMLESS_RUNS = 100;
 const SIGKILL = '9';
@@ -188,9 +188,8 @@ export class Updates {
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
     const { creations } = this.#deps.definitions;
     if (action === 'start') creations.noteStart(this.#urgent, watched.project.definition, actorId);
-    const delayMs = watched.unstarted.size > 0 ? MORE_STARTS_MS : 0;
-    if (action === 'start') this.#readings.addAfter(name, delayMs);
-    this.#queue.addAfter(name, delayMs);
+    if (action === 'start') this.#readings.add(name);
+    this.#queue.addAfter(name, watched.unstarted.size > 0 ? MORE_STARTS_MS : 0);
   }
 
   #onSignal(watched: Watched, event: DockerEvent): void {

@@ -411,22 +411,26 @@ describe('after the update of one service, that of another one', () => {
   });
 });
 
-it('reads the containers of an update when the last one has started, and not after each start', async () => {
-  const names = ['one', 'two', 'three', 'four', 'five', 'six'];
-  const shop = await UpdatedShop.open({ db, ...Object.fromEntries(names.map((name) => [name, web])) });
+it('reads each container of an update at its start, but inspects the project only after the last one', async () => {
+  const shop = await UpdatedShop.open({ db, one: web, two: web });
   shop.isSlow = true;
-  const { definitions, store } = shop.tracking;
-  const capture = definitions.capture.bind(definitions);
-  const runningAtCaptures = new Set<number>();
-  using _capture = vi.spyOn(definitions, 'capture').mockImplementation((...given) => {
+  const { definitions, tracker } = shop.tracking;
+  const former = [...shop.engine.containers.values()].map(({ id }) => id);
+  const started = { capture: new Set<number>(), inspect: new Set<number>() };
+  const note = (call: keyof typeof started) => {
     const containers = [...shop.engine.containers.values()];
-    if (containers.every(({ id }) => !former.includes(id)))
-      runningAtCaptures.add(containers.filter(({ isRunning }) => isRunning).length);
+    const count = containers.filter(({ id, isRunning }) => isRunning && !former.includes(id)).length;
+    if (count > 0) started[call].add(count);
+  };
+  const [capture, inspect] = [definitions.capture.bind(definitions), tracker.inspect.bind(tracker)];
+  using _capture = vi.spyOn(definitions, 'capture').mockImplementation((...given) => {
+    note('capture');
     return capture(...given);
   });
-  const former = [...shop.engine.containers.values()].map(({ id }) => id);
+  using _inspect = vi.spyOn(tracker, 'inspect').mockImplementation((...given) => {
+    note('inspect');
+    return inspect(...given);
+  });
   await shop.composeUp({ recreates: true });
-  expect([...runningAtCaptures].filter((count) => count > 0)).toEqual([7]);
-  const { containers } = (await store.findDefinition('shop'))!;
-  expect(containers.filter(({ wasRunning }) => wasRunning)).toHaveLength(7);
+  expect(started).toEqual({ capture: new Set([1, 2, 3]), inspect: new Set([3]) });
 });
