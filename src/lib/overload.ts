@@ -143,10 +143,12 @@ export async function urgently<T>(call: () => Promise<T>): Promise<T> {
 /**
  * Waits while a busy process has urgent calls: each of their many steps would queue behind other work. Never
  * call it in work that such a call may need.
+ * @param sinceMs the start of a loop, by the monotonic clock: its waits then share one time limit
  */
-export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
-  const mustWait = () => isBusy() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
-  await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS, forMs: MAX_YIELD_MS }, () => !mustWait());
+export async function yieldToUrgentCalls(signal: AbortSignal, sinceMs = performance.now()): Promise<void> {
+  const hasUrgentCalls = () => urgentCalls > 0 || performance.now() < urgentUntilMs;
+  const mustWait = () => isBusy() && hasUrgentCalls() && performance.now() - sinceMs < MAX_YIELD_MS;
+  await pollUntil({ signal }, { everyMs: 2 * SAMPLE_MS }, () => !mustWait());
 }
 
 /** Gives the hold of writers for an update precedence over other work, until `ended` aborts. */

@@ -59,10 +59,11 @@ export class Describer {
       .volumes()
       .filter((volume) => isStoredOn(volume, node) && activeReplica(volume).state === 'ready');
     this.#keepOnly(stored.map(({ id }) => id));
+    const sinceMs = performance.now();
     const describePool = async ([pool, volumes]: [string, VolumeRecord[]]) => {
       try {
         await this.#locks.run(pool, ctx.signal, async () => {
-          for (const { id } of volumes) await this.#tryDescribe(ctx, id);
+          for (const { id } of volumes) await this.#tryDescribe(ctx, id, sinceMs);
         });
       } catch (err) {
         ctx.log.debug({ pool, err }, 'cannot describe the volumes of the pool yet: retrying');
@@ -72,23 +73,23 @@ export class Describer {
   }
 
   /** `status` reports the usual causes by itself: a pool that is full or missing, or etcd. */
-  async #tryDescribe(ctx: Ctx, volumeId: string): Promise<void> {
+  async #tryDescribe(ctx: Ctx, volumeId: string, sinceMs: number): Promise<void> {
     const { records } = this.#deps;
     try {
       const [origin, volume] = [records.adoptions.origin(), records.volumesById().get(volumeId)];
       if (origin !== null && volume !== undefined && !ctx.signal.aborted)
-        await this.#describe(ctx, volume, origin);
+        await this.#describe(ctx, volume, origin, sinceMs);
     } catch (err) {
       ctx.log.debug({ volumeId, err }, 'cannot write the description of the volume yet: retrying');
     }
   }
 
-  async #describe(ctx: Ctx, volume: VolumeRecord, origin: Origin): Promise<void> {
+  async #describe(ctx: Ctx, volume: VolumeRecord, origin: Origin, sinceMs: number): Promise<void> {
     const { node, pools } = this.#deps;
     const text = encodeDescription({ origin, volume });
     const { descriptions } = poolOf(pools, volume);
     if (this.#written.get(volume.id) === text || !descriptions || !isStoredOn(volume, node)) return;
-    await yieldToUrgentCalls(ctx.signal);
+    await yieldToUrgentCalls(ctx.signal, sinceMs);
     const stored = await descriptions.read(replicaOf(volume));
     if (stored !== text) {
       const former = decodeDescription(stored, volume.id)?.origin ?? origin;

@@ -88,8 +88,9 @@ export class Upkeep {
     const sampled = settled[this.#round++ % settled.length];
     const canWait = async (volume: VolumeRecord) =>
       isLeftToOperation(this.#deps, volume) || (volume !== sampled && (await this.#isSettled(ctx, volume)));
+    const sinceMs = performance.now();
     const check = async (volume: VolumeRecord) => {
-      if (which === 'changed') await yieldToUrgentCalls(ctx.signal);
+      if (which === 'changed') await yieldToUrgentCalls(ctx.signal, sinceMs);
       if (ctx.signal.aborted || (which === 'changed' && (await canWait(volume)))) return;
       await this.#reconcileNamed(ctx, volume.name, devices, which === 'urgent' ? which : 'all');
     };

@@ -55,11 +55,13 @@ it('a process that computes most of the time is busy, also if it keeps up', asyn
   const order: string[] = [];
   const mount = urgently(() => sleep(1)).then(() => order.push('mount'));
   const report = yieldToUrgentCalls(new AbortController().signal).then(() => order.push('report'));
+  await yieldToUrgentCalls(new AbortController().signal, performance.now() - 120_000);
+  order.push('loop that has waited for long');
   await mount;
   await stop();
   expect(isBusy()).toBe(false);
   await report;
-  expect(order).toEqual(['mount', 'report']);
+  expect(order).toEqual(['loop that has waited for long', 'mount', 'report']);
 });
 
 it('a limit of time follows the signal of its caller, until it is disposed', async () => {
