@@ -53,6 +53,7 @@ import {
   type ResticRestoreRequest,
   type SharedRequest,
   sharedSnapshotError,
+  type TypeOptions,
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
 import { originTagsOf, partsOf, pathInPart, sharedPrefixOf, sharedTagsOf } from './shared-snapshots.js';
@@ -126,8 +127,14 @@ export class JobRestic implements Restic {
     return backups;
   }
 
-  async typeOf(ctx: Ctx, repository: Repository, id: string): Promise<Backup['type'] | null> {
+  async typeOf(
+    ctx: Ctx,
+    repository: Repository,
+    id: string,
+    { isFresh }: TypeOptions,
+  ): Promise<Backup['type'] | null> {
     await this.#rejectOther(ctx, repository);
+    if (isFresh) this.#located.delete(id);
     if (!this.#located.has(id)) {
       const list = await this.#readList(ctx, repository, [id]);
       this.#noteLocations(list, list.backups());
@@ -328,7 +335,7 @@ export class JobRestic implements Restic {
     const { part, snapshotId } = await this.#locate(ctx, repository, id);
     const there = part === undefined ? path : pathInPart(part, path);
     const isShared = part !== undefined && isWithin(path, OWN_FILES_PATH);
-    const files = isShared ? await this.#partFiles.read(ctx, repository, snapshotId) : null;
+    const files = isShared ? await this.#partFiles.read(ctx, repository, snapshotId, part) : null;
     if (files === null)
       return this.#parts.commands.read(
         ctx,

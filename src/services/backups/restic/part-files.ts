@@ -5,9 +5,11 @@
 import type { Ctx } from '../../../context.js';
 import { readEntries } from '../../../docker/tar.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { isWithin } from '../../../lib/paths.js';
 import { OWN_FILES_PATH } from '../format.js';
 import type { ResticCommands } from './commands.js';
 import { hasProblem, type Repository } from './restic.js';
+import { pathInPart } from './shared-snapshots.js';
 
 /** By their absolute paths in the snapshot. Null: each must be read by itself. */
 type Files = ReadonlyMap<string, Buffer> | null;
@@ -27,8 +29,17 @@ export class PartFiles {
     this.#commands = commands;
   }
 
-  /** Returns null if they are too large or damaged: the files of the other backups may be intact. */
-  read(ctx: Ctx, repository: Repository, snapshotId: string): Promise<Files> {
+  /** Returns null if they are too large or damaged: those of this backup may be intact. */
+  async read(ctx: Ctx, repository: Repository, snapshotId: string, part: string): Promise<Files> {
+    const files = await this.#readAll(ctx, repository, snapshotId);
+    // restic can end its archive without an error at a directory that it cannot read.
+    const hasPart = [...(files?.keys() ?? [])].some((file) =>
+      isWithin(file, pathInPart(part, OWN_FILES_PATH)),
+    );
+    return hasPart ? files : null;
+  }
+
+  #readAll(ctx: Ctx, repository: Repository, snapshotId: string): Promise<Files> {
     const key = `${repository.id} ${snapshotId}`;
     return this.#locks.run(key, ctx.signal, async () => {
       if (!this.#known.has(key)) {

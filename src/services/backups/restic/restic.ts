@@ -203,6 +203,11 @@ export interface ListOptions {
   readonly isInUse?: boolean;
 }
 
+export interface TypeOptions {
+  /** Otherwise an earlier list may answer. An ID is a hash, so the type is right, but the backup can be gone. */
+  readonly isFresh: boolean;
+}
+
 export interface Restic {
   /** Lists the complete backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository, options?: ListOptions): Promise<Backup[]>;
@@ -216,8 +221,8 @@ export interface Restic {
     ids?: readonly string[],
     options?: ListOptions,
   ): Promise<Backup[]>;
-  /** Null if there is no such backup. It may remember one that was removed, because an ID is a hash. */
-  typeOf(ctx: Ctx, repository: Repository, id: string): Promise<Backup['type'] | null>;
+  /** Null if there is no such backup. */
+  typeOf(ctx: Ctx, repository: Repository, id: string, options: TypeOptions): Promise<Backup['type'] | null>;
   /** Waits as long as a backup would, until no prune or the like has locked the repository. */
   awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */

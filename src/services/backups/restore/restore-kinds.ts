@@ -21,7 +21,12 @@ import { rejectUnlessRoom, type RoomDeps } from '../../../operations/populating/
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import type { BackupDeps } from '../deps.js';
 import { backupShape, DATA_PATH } from '../format.js';
-import { NoRoomError, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
+import {
+  NoRoomError,
+  type ResticRestoreRequest,
+  twiceIfDamaged,
+  type TypeOptions,
+} from '../restic/restic.js';
 import { backupFields } from '../volume-fields.js';
 import { labelsToRestore, openBackup, readVolumeDescription } from './descriptions.js';
 import { recordedShape } from './project/request.js';
@@ -71,10 +76,11 @@ export function restoreKind(deps: BackupDeps): PopulatingKind<RestoreSource> {
     step: 'restoring the files',
     check: (ctx, operation) => checkRoom(ctx, deps, operation),
     populate(ctx, operation, directory) {
-      const { source } = operation.parameters;
+      const { source, target } = operation.parameters;
       return queues.run(source.queue, ctx.signal, () =>
         twiceIfDamaged(async () => {
-          await rejectUnlessOfVolume(ctx, deps, source);
+          // An existing volume must not be emptied for a backup that was removed while it waited.
+          await rejectUnlessOfVolume(ctx, deps, source, { isFresh: !target.isNew });
           // The snapshot, and the volumes before this one in the queue, have taken space.
           await checkRoom(ctx, deps, operation);
           if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
@@ -88,7 +94,7 @@ export function restoreKind(deps: BackupDeps): PopulatingKind<RestoreSource> {
       );
     },
     async readLabels(ctx, { parameters: { source, volume } }) {
-      await rejectUnlessOfVolume(ctx, deps, source);
+      await rejectUnlessOfVolume(ctx, deps, source, { isFresh: false });
       const open = await openBackup(ctx, deps, source.repository, source.backup);
       return labelsToRestore(source.backup, await readVolumeDescription(ctx, open), volume);
     },
@@ -129,8 +135,9 @@ async function rejectUnlessOfVolume(
   ctx: Ctx,
   { repositories, restic }: BackupDeps,
   { backup: { id }, repository }: RestoreSource,
+  options: TypeOptions,
 ): Promise<void> {
-  if ((await restic.typeOf(ctx, await repositories.get(ctx, repository), id)) === 'volume') return;
+  if ((await restic.typeOf(ctx, await repositories.get(ctx, repository), id, options)) === 'volume') return;
   const text = `repository ${repository} has no backup ${id.slice(0, 8)} of a volume: choose one from "docker openebs backup ls"`;
   throw new AppError('conflict', text);
 }

@@ -261,17 +261,29 @@ describe('a list', () => {
 
     it('starts restic once for all types, and once for all descriptions and lists of sparse files', async () => {
       for (const [index, id] of ids.entries()) {
-        expect(await restic.typeOf(ctx, repository, id)).toBe('volume');
+        expect(await restic.typeOf(ctx, repository, id, { isFresh: false })).toBe('volume');
         expect(await describeOne(id)).toBe(names[index]);
         await restic.restore(ctx, repository, { id, dataDirectory: '/volume' });
       }
       expect(['snapshots', 'dump', 'restore'].map((word) => jobsOf(word).length)).toEqual([1, 1, 2]);
-      expect(await restic.typeOf(ctx, repository, partIdOf(ID, 'other'))).toBeNull();
+      expect(await restic.typeOf(ctx, repository, partIdOf(ID, 'other'), { isFresh: false })).toBeNull();
       await expect(describeOne(ids[1]!, 2)).rejects.toThrow('is missing or too large');
     });
 
-    it('reads the description of one if that of another is damaged', async () => {
-      scripts['dump'] = () => ({ code: 1, errors: ['Fatal: ciphertext verification failed'] });
+    it('notices a removal if the type must be fresh', async () => {
+      await restic.list(ctx, repository);
+      scripts['snapshots'] = () => ({ code: 0, output: '[]' });
+      expect(await restic.typeOf(ctx, repository, ids[0]!, { isFresh: true })).toBeNull();
+    });
+
+    it.each([
+      ['fails', { code: 1, errors: ['Fatal: ciphertext verification failed'] }],
+      [
+        'ends early',
+        { code: 0, output: writeTar([{ name: 'openebs/app/volume.json', content: '' }]).toString() },
+      ],
+    ])('reads the description of one if the archive of all %s', async (_, script) => {
+      scripts['dump'] = () => script;
       expect(await describeOne(ids[0]!)).toBe('read alone');
     });
   });
