@@ -47,7 +47,7 @@ export async function waitFor<Seen>(context: CommandContext, wait: Wait<Seen>): 
     const askedAt = performance.now();
     // The last poll too must have time for a slow answer. Otherwise the error would say that the plugin does
     // not answer.
-    const limitMs = Math.max(POLL_MS, 2 * answerMs, endMs - askedAt);
+    const limitMs = wait.isLongPoll ? Infinity : Math.max(POLL_MS, 2 * answerMs, endMs - askedAt);
     const seen = await wait.poll(Math.min(POLL_TIMEOUT_MS, limitMs)).catch(asFailure);
     answerMs = performance.now() - askedAt;
     const [missing, reason] =
