@@ -63,6 +63,7 @@ const FUSE = 'each request passes through a loop device and FUSE, which qemu-img
 const COMMIT = 'a commit passes through a loop device, and needs two flushes on ext4 instead of one';
 const COMMIT_IN_IMAGE =
   'the first commit into a block after a snapshot needs a new block, and so a write to the log of the pool';
+const TWO_LOOPS = 'a commit passes through two loop devices, and needs two flushes instead of one';
 const REMOTE_COMMIT =
   'a commit passes through a loop device, FUSE, QEMU and tgtd: 18 context switches instead of 5';
 const ONE_BY_ONE =
@@ -259,8 +260,8 @@ export const figures = {
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.5, cause: REMOTE_COMMIT },
     'PostgreSQL in a protected directory, 1 client': { slack: 1.9, cause: COMMIT_IN_IMAGE },
     'PostgreSQL in a protected directory, 8 clients': { slack: 1.6, cause: COMMIT_IN_IMAGE },
-    'PostgreSQL in a protected directory whose log is rewritten, 1 client': { slack: 1.4, cause: COMMIT },
-    'PostgreSQL in a protected directory whose log is rewritten, 8 clients': { slack: 1.4, cause: COMMIT },
+    'PostgreSQL in a protected directory whose log is rewritten, 1 client': { slack: 1.4, cause: TWO_LOOPS },
+    'PostgreSQL in a protected directory whose log is rewritten, 8 clients': { slack: 1.4, cause: TWO_LOOPS },
   },
   snapshots: {
     'rollback of a project of three services': {
