@@ -134,12 +134,12 @@ export class JobRestic implements Restic {
     { isFresh }: TypeOptions,
   ): Promise<Backup['type'] | null> {
     await this.#rejectOther(ctx, repository);
-    if (isFresh) this.#located.delete(id);
-    if (!this.#located.has(id)) {
-      const list = await this.#readList(ctx, repository, [id]);
-      this.#noteLocations(list, list.backups());
-    }
-    return this.#located.get(id)?.type ?? null;
+    const known = isFresh ? undefined : this.#located.get(id)?.type;
+    if (known !== undefined) return known;
+    const list = await this.#readList(ctx, repository, [id]);
+    const backups = list.backups();
+    this.#noteLocations(list, backups);
+    return backups.find((one) => one.id === id)?.type ?? null;
   }
 
   async #readList(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {

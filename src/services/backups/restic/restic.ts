@@ -204,7 +204,7 @@ export interface ListOptions {
 }
 
 export interface TypeOptions {
-  /** Otherwise an earlier list may answer. An ID is a hash, so the type is right, but the backup can be gone. */
+  /** Otherwise an earlier list may answer: the type is right, but the backup can be gone. */
   readonly isFresh: boolean;
 }
 
