@@ -76,7 +76,8 @@ export class Upkeep {
    */
   async reconcile(ctx: Ctx, which: Which | 'changed' = 'all'): Promise<void> {
     const { access, node, records, work } = this.#deps;
-    const devices = new Set(await access.list(which === 'changed'));
+    const listDevices = async () => new Set(await access.list(which === 'changed'));
+    const devices = await listDevices();
     const volumes = records.volumes();
     // The volumes that this host stores come first, because the check of another one may have to wait for its
     // host.
@@ -103,8 +104,8 @@ export class Upkeep {
       ),
       ...[...shared].map(([pool, ofPool]) => this.#checkSharedPool(ctx, pool, ofPool, check)),
     ]);
-    // This comes last, because it waits for etcd.
-    if (which !== 'urgent') await removeLeftovers(ctx, this.#deps, devices);
+    // This comes last, because it waits for etcd. Mounts during the round can have added devices.
+    if (which !== 'urgent') await removeLeftovers(ctx, this.#deps, await listDevices());
   }
 
   /**

@@ -73,6 +73,8 @@ export class HealthWatch {
       // Each start of a container asks for a check, which inspects all others.
       run: (project) => yieldToUrgentCalls(life.signal).then(() => this.check(life, project)),
       concurrency: 2,
+      // Otherwise the waits of many projects would add up.
+      slotMs: 10_000,
       debounceMs: DEBOUNCE_MS,
     });
     // The tracker inspects each project at the start, and after a gap in the events.
