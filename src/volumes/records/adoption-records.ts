@@ -15,7 +15,7 @@ import type { AdoptionFacts } from '../adoption/verdict.js';
 import { putAttachment } from './attachment-changes.js';
 import { putIdKey } from './id-keys.js';
 import { decodeCached } from './known-volumes.js';
-import type { Decision } from './trash-records.js';
+import type { Transact } from './record-writer.js';
 import { storingNode } from './volume.js';
 
 type RecordedFacts = 'origin' | 'recorded' | 'isHostOfCluster' | 'isInTrash' | 'wasGivenUp' | 'isNameTaken';
@@ -32,8 +32,6 @@ export interface AdoptedRecords {
   readonly target: TargetRecord | null;
   readonly attachment: AttachmentRecord | null;
 }
-
-type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
 
 export class AdoptionRecords {
   readonly #state: State;

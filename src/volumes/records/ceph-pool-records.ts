@@ -8,10 +8,7 @@ import { records, type VolumeRecord } from '../../cluster/state/records.js';
 import type { Comparison, State } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { decodeAll } from './known-volumes.js';
-import type { Decision } from './trash-records.js';
-
-/** Writes to shared state and to the cache. Returns false if a condition was false. */
-type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
+import type { Transact } from './record-writer.js';
 
 /** Reads from the cache. Each write returns false if another host has changed the records first. */
 export class CephPoolRecords {

@@ -18,6 +18,7 @@ import type { Comparison, Entry } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { decodeAll } from './known-volumes.js';
+import type { Transact } from './record-writer.js';
 
 /** The record of a volume in the trash. */
 export interface DeletedVolume {
@@ -26,15 +27,6 @@ export interface DeletedVolume {
   /** True in a transaction while the record is still as it was read. */
   readonly isUnchanged: Comparison;
 }
-
-/** The conditions and changes of one transaction. */
-export interface Decision {
-  readonly if: readonly Comparison[];
-  readonly then: readonly RecordedChange[];
-}
-
-/** Writes to shared state and to the cache. Returns false if a condition was false. */
-type Transact = (ctx: Ctx, decision: Decision) => Promise<boolean>;
 
 /**
  * Each host keeps these records in memory. They expire by their number, not by their age, so that a wrong

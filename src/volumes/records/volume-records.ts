@@ -1,21 +1,19 @@
 /**
  * All operations on volume records. One transaction covers all records that a change touches, and fails if
- * another host has changed them. When a write returns, this host's cache contains the change. It is also on
- * disk, unless saving failed.
+ * another host has changed them (record-writer.ts).
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import type { Comparison, State } from '../../cluster/state/state.js';
-import { unchanged } from '../../cluster/state/transaction.js';
 import { AdoptionRecords, markGivenUp } from './adoption-records.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
 import { KnownVolumes, decodeCached, decodeAll } from './known-volumes.js';
-import { type Decision, TrashRecords } from './trash-records.js';
+import { noTeardown, RecordWriter, type Transact } from './record-writer.js';
+import { TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import {
   records,
@@ -44,10 +42,7 @@ import {
   storingNode,
 } from './volume.js';
 
-const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
-/** Condition of a transaction: the cluster is not being taken down. */
-const noTeardown = isAbsent(keys.teardown);
 
 /** Reads the records of volumes from the cache, and writes them to shared state. */
 export class VolumeRecords extends KnownVolumes {
@@ -55,19 +50,21 @@ export class VolumeRecords extends KnownVolumes {
   readonly cephPools: CephPoolRecords;
   readonly adoptions: AdoptionRecords;
   readonly #state: State;
-  readonly #writeListeners: (() => void)[] = [];
+  readonly #writer: RecordWriter;
 
   constructor(state: State, cache: RecordCache) {
     super(cache);
     this.#state = state;
-    this.trash = new TrashRecords(cache, (ctx, decision) => this.#transact(ctx, decision));
-    this.cephPools = new CephPoolRecords(state, cache, (ctx, decision) => this.#transact(ctx, decision));
-    this.adoptions = new AdoptionRecords(state, cache, (ctx, decision) => this.#transact(ctx, decision));
+    this.#writer = new RecordWriter(state, cache);
+    const transact: Transact = (ctx, decision) => this.#writer.transact(ctx, decision);
+    this.trash = new TrashRecords(cache, transact);
+    this.cephPools = new CephPoolRecords(state, cache, transact);
+    this.adoptions = new AdoptionRecords(state, cache, transact);
   }
 
   /** Calls the listener after each write of this host, of which `onChange` does not tell. */
   onOwnWrite(listener: () => void): void {
-    this.#writeListeners.push(listener);
+    this.#writer.onWrite(listener);
   }
 
   /** Reads the volume, its target and its attachment from shared state into the cache. */
@@ -111,7 +108,7 @@ export class VolumeRecords extends KnownVolumes {
    */
   async setDefaultPlacement(ctx: Ctx, options: string): Promise<void> {
     const value = records.placement.encode({ schema: 1, options });
-    await this.#transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
+    await this.#writer.transact(ctx, { if: [], then: [{ put: keys.placement, value }] });
   }
 
   /**
@@ -134,7 +131,7 @@ export class VolumeRecords extends KnownVolumes {
     target: TargetRecord | null,
     operation?: OperationRecord,
   ): Promise<boolean> {
-    const done = await this.#transact(ctx, {
+    const done = await this.#writer.transact(ctx, {
       if: [isAbsent(keys.volume(volume.name)), noTeardown, ...this.cephPools.stillExistFor(volume)],
       then: [
         { put: keys.volume(volume.name), value: records.volume.encode(volume) },
@@ -161,8 +158,8 @@ export class VolumeRecords extends KnownVolumes {
     if (volume?.id !== id || volume.status !== 'creating') return false;
     const node = controllerOf(volume);
     const eviction = { volume: name, volumeId: id, epoch: 0, incompleteIn: activeReplica(volume).pool };
-    return this.#transact(ctx, {
-      if: [this.#unchanged(keys.volume(name)), isAbsent(keys.attachment(id))],
+    return this.#writer.transact(ctx, {
+      if: [this.#writer.unchanged(keys.volume(name)), isAbsent(keys.attachment(id))],
       then: [
         { delete: keys.volume(name) },
         deleteIdKey(volume),
@@ -181,10 +178,10 @@ export class VolumeRecords extends KnownVolumes {
     change: (volume: VolumeRecord) => VolumeRecord,
   ): Promise<void> {
     const key = keys.volume(name);
-    await this.#retry(ctx, [key], () => {
+    await this.#writer.retry(ctx, [key], () => {
       const volume = this.existing(name, id);
       const value = records.volume.encode(change(volume));
-      return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
+      return { if: [this.#writer.unchanged(key)], then: [{ put: key, value }] };
     });
   }
 
@@ -201,12 +198,12 @@ export class VolumeRecords extends KnownVolumes {
   ): Promise<boolean> {
     const key = keys.volume(name);
     let isChanged = false;
-    await this.#retry(ctx, [key, keys.attachment(id)], () => {
+    await this.#writer.retry(ctx, [key, keys.attachment(id)], () => {
       const volume = change(this.existing(name, id));
       isChanged = volume !== null;
       return (
         volume && {
-          if: [this.#unchanged(key)],
+          if: [this.#writer.unchanged(key)],
           then: [{ put: key, value: records.volume.encode(volume) }, ...replaceIdKey(volume, target)],
         }
       );
@@ -222,7 +219,7 @@ export class VolumeRecords extends KnownVolumes {
    */
   async rename(ctx: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
     const [key, newKey] = [keys.volume(name), keys.volume(newName)];
-    await this.#retry(ctx, [key, newKey, keys.target(id), keys.attachment(id)], () => {
+    await this.#writer.retry(ctx, [key, newKey, keys.target(id), keys.attachment(id)], () => {
       const volume = this.existing(name, id);
       if (volume.reservation) throw this.reservedError(name, volume.reservation, 'unavailable');
       this.rejectIfBusy(volume);
@@ -232,7 +229,7 @@ export class VolumeRecords extends KnownVolumes {
       if (this.volume(newName))
         throw new AppError('conflict', `cannot rename volume ${name}: volume ${newName} already exists`);
       const [renamed, target] = [{ ...volume, name: newName }, this.target(id)];
-      const unchangedKeys = [key, keys.target(id)].map((one) => this.#unchanged(one));
+      const unchangedKeys = [key, keys.target(id)].map((one) => this.#writer.unchanged(one));
       return {
         if: [...unchangedKeys, isAbsent(newKey), isAbsent(keys.attachment(id)), noTeardown],
         then: [
@@ -252,14 +249,14 @@ export class VolumeRecords extends KnownVolumes {
   async reserve(ctx: Ctx, { name, id }: VolumeKey, reservation: Reservation): Promise<void> {
     const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
     await (reservation.hold === 'none' ? this.fetchRecord(ctx, name) : this.fetch(ctx, name));
-    await this.#retry(ctx, [key, attachmentKey], () => {
+    await this.#writer.retry(ctx, [key, attachmentKey], () => {
       const volume = this.existing(name, id);
       this.rejectIfBusy(volume, reservation.operation);
       const isExclusive = reservation.hold === 'exclusive';
       const user = this.usedBy(volume);
       if (isExclusive && user !== undefined) throw volumeInUseError(name, this.nodeName(user));
       return {
-        if: [this.#unchanged(key), ...(isExclusive ? [isAbsent(attachmentKey)] : [])],
+        if: [this.#writer.unchanged(key), ...(isExclusive ? [isAbsent(attachmentKey)] : [])],
         then: [{ put: key, value: records.volume.encode({ ...volume, reservation }) }],
       };
     });
@@ -269,11 +266,11 @@ export class VolumeRecords extends KnownVolumes {
   async unreserve(ctx: Ctx, name: string, operation: string): Promise<void> {
     const key = keys.volume(name);
     await this.fetchRecord(ctx, name);
-    await this.#retry(ctx, [key], () => {
+    await this.#writer.retry(ctx, [key], () => {
       const volume = this.volume(name);
       if (volume?.reservation?.operation !== operation) return null;
       const value = records.volume.encode({ ...volume, reservation: undefined });
-      return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
+      return { if: [this.#writer.unchanged(key)], then: [{ put: key, value }] };
     });
   }
 
@@ -284,11 +281,11 @@ export class VolumeRecords extends KnownVolumes {
     to: Partial<Pick<TargetRecord, 'address' | 'port' | 'balloonBytes' | 'isAsleep' | 'isRenamed'>>,
   ): Promise<void> {
     const key = keys.target(volumeId);
-    await this.#retry(ctx, [key], () => {
+    await this.#writer.retry(ctx, [key], () => {
       const target = this.target(volumeId);
       if (!target) return null;
       const value = records.target.encode({ ...target, ...to });
-      return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
+      return { if: [this.#writer.unchanged(key)], then: [{ put: key, value }] };
     });
   }
 
@@ -300,7 +297,7 @@ export class VolumeRecords extends KnownVolumes {
     const { unlessUsedSince = Infinity } = removal;
     const attachmentKey = keys.attachment(id);
     let isUsed = false;
-    await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
+    await this.#writer.retry(ctx, [keys.volume(name), attachmentKey], () => {
       const volume = this.volume(name);
       if (volume?.id !== id || !needsMark(volume, removal)) return null;
       if (volume.reservation) throw this.reservedError(name, volume.reservation, 'in_use');
@@ -314,7 +311,7 @@ export class VolumeRecords extends KnownVolumes {
       const attachment = this.attachment(volume.id);
       if (attachment) throw volumeInUseError(name, this.nodeName(attachment.node));
       return {
-        if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey)],
+        if: [this.#writer.unchanged(keys.volume(name)), isAbsent(attachmentKey)],
         then: [{ put: keys.volume(name), value: records.volume.encode(withMark(volume, removal)) }],
       };
     });
@@ -330,7 +327,7 @@ export class VolumeRecords extends KnownVolumes {
    */
   async attach(ctx: Ctx, name: string, node: string, last?: Admission): Promise<void> {
     const attachmentKey = keys.attachment(this.existing(name).id);
-    await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
+    await this.#writer.retry(ctx, [keys.volume(name), attachmentKey], () => {
       const volume = this.existing(name);
       const current = this.attachment(volume.id);
       if (current?.node === node) return null;
@@ -342,7 +339,7 @@ export class VolumeRecords extends KnownVolumes {
       const attachment =
         last?.epoch === volume.epoch ? attachmentWith(volume, node, last) : newAttachmentRecord(volume, node);
       return {
-        if: [this.#unchanged(keys.volume(name)), isAbsent(attachmentKey), noTeardown],
+        if: [this.#writer.unchanged(keys.volume(name)), isAbsent(attachmentKey), noTeardown],
         then: putAttachment(volume, attachment),
       };
     });
@@ -364,8 +361,13 @@ export class VolumeRecords extends KnownVolumes {
     if (this.attachment(volume.id)?.epoch !== from.epoch || volume.status !== 'ready') return false;
     const attachment = newAttachmentRecord(volume, node);
     const taken = hasTarget(volume) ? volume : { ...volume, needsFence: true };
-    return this.#transact(ctx, {
-      if: [this.#unchanged(keys.volume(volume.name)), this.#unchanged(key), ...only, noTeardown],
+    return this.#writer.transact(ctx, {
+      if: [
+        this.#writer.unchanged(keys.volume(volume.name)),
+        this.#writer.unchanged(key),
+        ...only,
+        noTeardown,
+      ],
       then: [...putAttachment(taken, attachment), evictFrom(from.node, from)],
     });
   }
@@ -383,8 +385,8 @@ export class VolumeRecords extends KnownVolumes {
     const now = this.volume(volume.name);
     if (now?.id !== volume.id || now.status !== volume.status || now.epoch !== volume.epoch) return false;
     const touched = [keys.volume(volume.name), keys.attachment(volume.id)];
-    return this.#transact(ctx, {
-      if: [...touched.map((key) => this.#unchanged(key)), noTeardown],
+    return this.#writer.transact(ctx, {
+      if: [...touched.map((key) => this.#writer.unchanged(key)), noTeardown],
       then: putAttachment(now, attachment),
     });
   }
@@ -406,9 +408,9 @@ export class VolumeRecords extends KnownVolumes {
   async release(ctx: Ctx, volumeId: string, node: string): Promise<void> {
     const key = keys.attachment(volumeId);
     if (!this.attachment(volumeId)) return;
-    await this.#retry(ctx, [key], () => {
+    await this.#writer.retry(ctx, [key], () => {
       if (this.attachment(volumeId)?.node !== node) return null;
-      return { if: [this.#unchanged(key)], then: [{ delete: key }] };
+      return { if: [this.#writer.unchanged(key)], then: [{ delete: key }] };
     });
   }
 
@@ -418,7 +420,7 @@ export class VolumeRecords extends KnownVolumes {
    */
   async delete(ctx: Ctx, { name, id }: VolumeKey, isLost = false): Promise<void> {
     const key = keys.volume(name);
-    await this.#retry(ctx, [key], () => {
+    await this.#writer.retry(ctx, [key], () => {
       const volume = this.volume(name);
       if (volume?.id !== id) return null;
       const host = isLost ? storingNode(volume) : null;
@@ -427,7 +429,7 @@ export class VolumeRecords extends KnownVolumes {
           ? []
           : [evictFrom(host, { volume: name, volumeId: id, epoch: 0, isLost }), markGivenUp(volume)];
       return {
-        if: [this.#unchanged(key)],
+        if: [this.#writer.unchanged(key)],
         then: [{ delete: key }, deleteIdKey(volume), { delete: keys.attachment(id) }, ...evictions],
       };
     });
@@ -448,9 +450,9 @@ export class VolumeRecords extends KnownVolumes {
     const evicted = attachment && attachment.node !== host ? [attachment] : [];
     const touched = [keys.volume(name), keys.target(id), keys.attachment(id)];
     const others = evicted.flatMap((held) => (held.node === node ? [] : [keys.alive(held.node)]));
-    return this.#transact(ctx, {
+    return this.#writer.transact(ctx, {
       if: [
-        ...touched.map((key) => this.#unchanged(key)),
+        ...touched.map((key) => this.#writer.unchanged(key)),
         ...[keys.node(host), keys.peer(host), keys.alive(host), ...others].map(isAbsent),
       ],
       then: [
@@ -461,47 +463,9 @@ export class VolumeRecords extends KnownVolumes {
     });
   }
 
-  /**
-   * Repeats `decide` and the write while other hosts change the same records. Null: there is nothing to
-   * write.
-   */
-  async #retry(ctx: Ctx, touched: readonly string[], decide: () => Decision | null): Promise<void> {
-    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const decision = decide();
-      if (!decision || (await this.#transact(ctx, decision))) return;
-      if (decision.if.includes(noTeardown))
-        await this.rejectDuringTeardown(ctx, (touched[0] ?? '').slice(keys.volumes.length));
-      for (const key of touched) await this.cache.refresh(ctx, key);
-    }
-    const text = `cannot write ${touched[0] ?? ''}: other hosts changed it during ${String(ATTEMPTS)} attempts. Try again`;
-    throw new AppError('conflict', text);
-  }
-
-  async #transact(ctx: Ctx, decision: Decision): Promise<boolean> {
-    await failPoint('before record write');
-    const isWritten = await this.cache.write(decision.then, async () => {
-      const result = await this.#state.transact(ctx, decision);
-      await failPoint('after record write');
-      return result;
-    });
-    for (const listener of this.#writeListeners) listener();
-    await failPoint('after record cache');
-    return isWritten;
-  }
-
-  /**
-   * Checks in shared state that the cluster is not being taken down.
-   * @throws `conflict`
-   */
-  async rejectDuringTeardown(ctx: Ctx, name: string): Promise<void> {
-    if ((await this.#state.get(ctx, keys.teardown)) === null) return;
-    const text = `volume ${name} is unavailable: the cluster is being taken down ("docker openebs cluster down")`;
-    throw new AppError('conflict', text);
-  }
-
-  #unchanged(key: string): Comparison {
-    const entry = this.cache.get(key);
-    return unchanged(key, entry?.modRevision ? entry : null);
+  /** See `RecordWriter`. */
+  rejectDuringTeardown(ctx: Ctx, name: string): Promise<void> {
+    return this.#writer.rejectDuringTeardown(ctx, name);
   }
 }
 
