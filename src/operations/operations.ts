@@ -4,8 +4,6 @@
  */
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
-import { WRITES_AT_ONCE } from '../cluster/state/record-cache.js';
-import { forEachConcurrently } from '../lib/concurrently.js';
 import { failPoint } from '../lib/fail-points.js';
 import { InterruptiblePause } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
@@ -244,8 +242,8 @@ export class Operations {
 
   /** Ends the reservations of an operation for these volumes. */
   release(ctx: Ctx, id: string, volumes: readonly VolumeKey[]): Promise<void> {
-    const { records } = this.#deps;
-    return forEachConcurrently(volumes, WRITES_AT_ONCE, ({ name }) => records.unreserve(ctx, name, id));
+    const names = volumes.map(({ name }) => name);
+    return this.#deps.records.reservations.release(ctx, names, id);
   }
 
   /** For the runner: frees the volumes of the operation, and then records its end. */

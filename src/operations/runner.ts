@@ -378,7 +378,7 @@ class Run {
   }
 
   async #hold(ctx: Ctx, hold: Reservation['hold']): Promise<void> {
-    for (const volume of this.#sortedVolumes()) await this.#reserve(ctx, volume, hold);
+    await this.#reserve(ctx, hold);
     if (hold === 'exclusive') return;
     for (const { name } of this.#begun.volumes) await this.#deps.converge(ctx, name);
   }
@@ -389,21 +389,14 @@ class Run {
    */
   async #reserveWhenFree(ctx: Ctx, { queuesWhenBusy }: OperationKind): Promise<void> {
     let recorded = '';
-    const order = this.#sortedVolumes();
     for (let polls = 1; ; polls += 1) {
-      let reserved = 0;
       try {
-        for (const volume of order) {
-          await this.#reserve(ctx, volume, 'none');
-          reserved++;
-        }
+        await this.#reserve(ctx, 'none');
         if (recorded !== '') await this.#change(ctx, (now) => ({ ...now, error: '' }));
         return;
       } catch (reason) {
         if (!queuesWhenBusy || !(reason instanceof ReservedError)) throw reason;
-        await this.#release(ctx, order.slice(0, reserved));
-        // The busy volume comes first from now on, so that the wait writes no records.
-        order.unshift(...order.splice(reserved, 1));
+        await this.#release(ctx, this.#begun.volumes);
         const error = reason.message;
         if (error !== recorded) await this.#change(ctx, (now) => ({ ...now, error }));
         recorded = error;
@@ -413,14 +406,9 @@ class Run {
     }
   }
 
-  /** All operations reserve in the same order, so if two start at once, one gets all its volumes. */
-  #sortedVolumes(): VolumeKey[] {
-    return this.#begun.volumes.toSorted((one, other) => (one.name < other.name ? -1 : 1));
-  }
-
-  #reserve(ctx: Ctx, volume: VolumeKey, hold: Reservation['hold']): Promise<void> {
-    const { id, kind, node } = this.#begun;
-    return this.#deps.records.reserve(ctx, volume, { operation: id, kind, node, hold });
+  #reserve(ctx: Ctx, hold: Reservation['hold']): Promise<void> {
+    const { id, kind, node, volumes } = this.#begun;
+    return this.#deps.records.reservations.reserve(ctx, volumes, { operation: id, kind, node, hold });
   }
 
   #release(ctx: Ctx, volumes: readonly VolumeKey[]): Promise<void> {

@@ -245,7 +245,7 @@ export class HostPopulator implements Populator {
   /** Unlike a normal removal, it does not check for users: no container has ever mounted the volume. */
   async #delete(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
     const { node, records, work } = this.#deps;
-    await records.unreserve(ctx, volume.name, population.operation);
+    await records.reservations.release(ctx, [volume.name], population.operation);
     if (records.usedBy(volume) !== undefined) await work.lockAndConverge(ctx, volume.name);
     await records.markRemoving(ctx, volume, { skipsTrash: true, node });
     await work.lockAndConverge(ctx, volume.name);
@@ -300,7 +300,7 @@ export class HostPopulator implements Populator {
     hold: Reservation['hold'],
   ): Promise<void> {
     const { node, records } = this.#deps;
-    return records.reserve(ctx, volume, { operation, kind, node, hold });
+    return records.reservations.reserve(ctx, [volume], { operation, kind, node, hold });
   }
 
   /** Returns the volume while this operation populates it. */

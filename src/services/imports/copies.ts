@@ -166,7 +166,7 @@ export class Copies {
     await populator.complete(ctx, this.#populationOf(source));
     const copy = this.#operation.volumes.find(({ name }) => name === source.name);
     if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
-    await records.unreserve(ctx, copy.name, this.#operation.id);
+    await records.reservations.release(ctx, [copy.name], this.#operation.id);
     await volumes.rename(ctx, copy, this.#unverifiedNameOf(copy.name));
   }
 

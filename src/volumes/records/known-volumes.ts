@@ -319,7 +319,7 @@ export class KnownVolumes {
    * @param id the volume must also have this ID
    * @throws `not_found`
    */
-  protected existing(name: string, id?: string): VolumeRecord {
+  existing(name: string, id?: string): VolumeRecord {
     const volume = this.volume(name);
     if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
     if (id === undefined || volume.id === id) return volume;

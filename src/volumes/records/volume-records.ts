@@ -13,6 +13,7 @@ import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
 import { KnownVolumes, decodeCached, decodeAll } from './known-volumes.js';
 import { noTeardown, RecordWriter, type Transact } from './record-writer.js';
+import { ReservationRecords } from './reservation-records.js';
 import { TrashRecords } from './trash-records.js';
 import type { Admission } from '../../dataplane/vsm/targets.js';
 import {
@@ -22,7 +23,6 @@ import {
   type OperationRecord,
   type TargetRecord,
   type VolumeRecord,
-  type Reservation,
 } from '../../cluster/state/records.js';
 import { isInCutover } from './moving.js';
 import { needsMark, type RemovalOptions, withMark } from './removal-mark.js';
@@ -49,6 +49,7 @@ export class VolumeRecords extends KnownVolumes {
   readonly trash: TrashRecords;
   readonly cephPools: CephPoolRecords;
   readonly adoptions: AdoptionRecords;
+  readonly reservations: ReservationRecords;
   readonly #state: State;
   readonly #writer: RecordWriter;
 
@@ -60,6 +61,7 @@ export class VolumeRecords extends KnownVolumes {
     this.trash = new TrashRecords(cache, transact);
     this.cephPools = new CephPoolRecords(state, cache, transact);
     this.adoptions = new AdoptionRecords(state, cache, transact);
+    this.reservations = new ReservationRecords(this, this.#writer);
   }
 
   /** Calls the listener after each write of this host, of which `onChange` does not tell. */
@@ -238,39 +240,6 @@ export class VolumeRecords extends KnownVolumes {
           putIdKey(renamed, target && { ...target, volume: newName, isRenamed: true }),
         ],
       };
-    });
-  }
-
-  /**
-   * Reserves the volume for an operation, or changes how that operation holds it.
-   * @throws `not_found`; `conflict` if another operation has the volume, or if it is not ready; `in_use` for
-   * an exclusive hold of a volume that is attached
-   */
-  async reserve(ctx: Ctx, { name, id }: VolumeKey, reservation: Reservation): Promise<void> {
-    const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
-    await (reservation.hold === 'none' ? this.fetchRecord(ctx, name) : this.fetch(ctx, name));
-    await this.#writer.retry(ctx, [key, attachmentKey], () => {
-      const volume = this.existing(name, id);
-      this.rejectIfBusy(volume, reservation.operation);
-      const isExclusive = reservation.hold === 'exclusive';
-      const user = this.usedBy(volume);
-      if (isExclusive && user !== undefined) throw volumeInUseError(name, this.nodeName(user));
-      return {
-        if: [this.#writer.unchanged(key), ...(isExclusive ? [isAbsent(attachmentKey)] : [])],
-        then: [{ put: key, value: records.volume.encode({ ...volume, reservation }) }],
-      };
-    });
-  }
-
-  /** Ends the reservation of this operation. Does nothing if there is none. */
-  async unreserve(ctx: Ctx, name: string, operation: string): Promise<void> {
-    const key = keys.volume(name);
-    await this.fetchRecord(ctx, name);
-    await this.#writer.retry(ctx, [key], () => {
-      const volume = this.volume(name);
-      if (volume?.reservation?.operation !== operation) return null;
-      const value = records.volume.encode({ ...volume, reservation: undefined });
-      return { if: [this.#writer.unchanged(key)], then: [{ put: key, value }] };
     });
   }
 

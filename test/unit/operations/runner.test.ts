@@ -176,7 +176,7 @@ it('lets other hosts check a volume only for a reservation that holds it', async
   const requested: string[] = [];
   reader.onRequest((names) => requested.push(...names));
   const reserve = async (hold: 'none' | 'exclusive') => {
-    await writer.reserve(ctx, volume, { operation: 'a', kind: 'polish', node: 'one', hold });
+    await writer.reservations.reserve(ctx, [volume], { operation: 'a', kind: 'polish', node: 'one', hold });
     await expect.poll(() => reader.volume('db')?.reservation?.hold).toBe(hold);
     return requested.splice(0);
   };
@@ -448,7 +448,7 @@ describe('a record that cannot be read', () => {
       expect(await findMissingOperations(ctx, memory, known)).toEqual([]);
       second.goOn();
       await until(running, { state: 'succeeded' });
-      await known.reserve(ctx, volume, { operation: 'lost', kind: 'polish', node: 'one', hold: 'none' });
+      await known.reservations.reserve(ctx, [volume], { operation: 'lost', kind: 'polish', node: 'one', hold: 'none' });
       if (result !== null)
         await memory.transact(ctx, { if: [], then: [{ put: keys.operationResult('lost'), value: result }] });
       expect(await findMissingOperations(ctx, memory, known)).toMatchObject([

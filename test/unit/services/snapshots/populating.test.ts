@@ -147,13 +147,13 @@ it('the regular check leaves the volume of an operation alone while that fills i
       return converge.mock.calls.map(([, name]) => name);
     });
   const reservation = { operation: operation.id, kind: 'snapshot', node: 'one', hold: 'none' } as const;
-  await deps.records.reserve(ctx, deps.records.existing('db'), reservation);
+  await deps.records.reservations.reserve(ctx, [deps.records.existing('db')], reservation);
   expect(await findChecked()).toEqual(['db']);
   using _busy = vi.spyOn(overload, 'isBusy').mockReturnValue(true);
   expect(await findChecked()).toEqual([]);
   work.problems.set('copy', { text: 'its mount has failed' });
   expect(await findChecked(), 'with a problem').toEqual(['copy']);
-  await deps.records.unreserve(ctx, 'db', operation.id);
+  await deps.records.reservations.release(ctx, ['db'], operation.id);
   goOn();
   await cluster.ended(operation);
   expect(await findChecked()).toContain('copy');

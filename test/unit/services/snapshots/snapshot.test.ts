@@ -360,7 +360,7 @@ describe('the snapshots of a volume', () => {
     await take({ name: 'first' });
     const reservation = { operation: 'other', kind: 'rollback', node: 'one', hold: 'none' } as const;
     const volume = (await record())!;
-    await cluster.on('one', ({ deps }) => deps.records.reserve(ctx, volume, reservation));
+    await cluster.on('one', ({ deps }) => deps.records.reservations.reserve(ctx, [volume], reservation));
     await expect(remove('first')).rejects.toThrow('volume db is busy with a rollback on host one');
     expect(await names()).toEqual(['first']);
   });

@@ -99,13 +99,13 @@ const WRITES: readonly Write[] = [
   },
   {
     title: 'an exclusive hold',
-    write: (records) => records.reserve(ctx, DB, reservation('own', 'exclusive')),
+    write: (records) => records.reservations.reserve(ctx, [DB], reservation('own', 'exclusive')),
     losesTo: ['an attachment', 'an exclusive hold', 'a removal', 'another volume with its name'],
   },
   {
     title: 'the end of a reservation',
     before: [volumeIs({ reservation: reservation('own', 'none') })],
-    write: (records) => records.unreserve(ctx, 'db', 'own'),
+    write: (records) => records.reservations.release(ctx, ['db'], 'own'),
     losesTo: ['an exclusive hold'],
   },
   {

@@ -57,7 +57,7 @@ it('refuses while another host has the volume', async () => {
 });
 
 it('lets its caller retry while an operation has the volume', async () => {
-  await records.reserve(ctx, records.volume('db')!, {
+  await records.reservations.reserve(ctx, [records.volume('db')!], {
     operation: 'abcdef12',
     kind: 'snapshot',
     node: 'a',
