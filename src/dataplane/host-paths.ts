@@ -2,6 +2,7 @@
 import { lstat, realpath } from 'node:fs/promises';
 import path from 'node:path';
 import { childOf } from '../lib/files.js';
+import { joinPaths } from '../lib/paths.js';
 
 /**
  * The plugin's paths on the host. The Docker engine gets them as they are. The plugin opens the same files
@@ -107,24 +108,25 @@ export function createHostPaths(
   filesOfServices: readonly string[] = [],
 ): HostPaths {
   const state = '/var/lib/openebs';
-  const pool = (name: string) => childOf(path.join(state, 'pools'), name);
+  const pools = path.join(state, 'pools');
+  const containers = path.join(state, 'containers');
   return {
-    view: (hostPath: string) => path.join(hostRoot, hostPath),
+    view: (hostPath: string) => joinPaths(hostRoot, hostPath),
     awaitMounts,
     state,
     run: '/run/openebs',
     hostSockets: '/run/openebs/hosts',
     clusterSocket: '/run/openebs/docker.sock',
-    pools: path.join(state, 'pools'),
-    pool,
+    pools,
+    pool: (name: string) => childOf(pools, name),
     poolDisks: path.join(state, 'pool-disks'),
     poolIds: path.join(state, 'pool-ids'),
     poolClaims: path.join(state, 'pool-claims'),
     poolImages: path.join(state, 'pool-images'),
     poolImageIds: path.join(state, 'pool-image-ids'),
     poolDevices: path.join(state, 'pool-devices'),
-    container: (name: string) => childOf(path.join(state, 'containers'), name),
-    containers: path.join(state, 'containers'),
+    container: (name: string) => childOf(containers, name),
+    containers,
     jobs: '/run/openebs/containers',
     etcdData: path.join(state, 'etcd'),
     etcdIncarnation: path.join(state, 'etcd-incarnation.json'),

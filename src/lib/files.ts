@@ -3,6 +3,7 @@ import { open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
+import { joinPaths } from './paths.js';
 import { quote } from './text.js';
 
 type Content = string | Buffer | Iterable<Buffer> | AsyncIterable<Buffer>;
@@ -39,7 +40,7 @@ export async function writeFileAtomic(file: string, content: Content, rights?: F
  * @throws `invalid_argument` if the name would lead anywhere else
  */
 export function childOf(directory: string, name: string): string {
-  if (!['', '.', '..'].includes(name) && !name.includes('/')) return path.join(directory, name);
+  if (!['', '.', '..'].includes(name) && !name.includes('/')) return joinPaths(directory, name);
   throw new AppError('invalid_argument', `${quote(name)} is not a valid name for a file in ${directory}`);
 }
 

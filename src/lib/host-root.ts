@@ -7,6 +7,7 @@ import { opendir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { unlessMissing } from './files.js';
 import { readKernelFile } from './kernel-files.js';
+import { joinPaths } from './paths.js';
 
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
@@ -28,7 +29,7 @@ export async function findParentProcess(view: View): Promise<string | null> {
  */
 export async function findHostRoot(view: View): Promise<string> {
   const parent = await findParentProcess(view);
-  return parent === null ? view('/') : path.join(parent, 'root');
+  return parent === null ? view('/') : joinPaths(parent, 'root');
 }
 
 /**
@@ -45,8 +46,8 @@ export async function followLinks(root: string, file: string): Promise<string | 
   let real = '/';
   for (let count = 0; count < MAX_NAMES && names.length > 0; count += 1) {
     // `..` leads to the parent of what a link names, so it is resolved only after the names before it.
-    const next = path.join(real, names.shift() ?? '');
-    const target = next === real ? null : await readlink(path.join(root, next)).catch(() => null);
+    const next = joinPaths(real, names.shift() ?? '');
+    const target = next === real ? null : await readlink(joinPaths(root, next)).catch(() => null);
     if (target === null) real = next;
     else names.unshift(...target.split('/'));
     if (target?.startsWith('/')) real = '/';

@@ -14,6 +14,15 @@ function asDirectory(file: string): string {
   return NOT_NORMAL.test(directory) ? path.normalize(directory) : directory;
 }
 
+/**
+ * Like `path.join`, for the paths that each check of a volume builds. They are nearly always normal, and
+ * `path.join` takes as long to find that out as the disk needs to answer.
+ */
+export function joinPaths(directory: string, below: string): string {
+  const joined = below.startsWith('/') ? directory + below : `${directory}/${below}`;
+  return directory === '' || NOT_NORMAL.test(`${joined}/`) ? path.join(directory, below) : joined;
+}
+
 /** Escapes a path for the patterns of restic and `find`. */
 export function literalPattern(file: string): string {
   return file.replaceAll(/[\\[\]*?]/g, '\\$&');

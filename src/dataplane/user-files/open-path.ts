@@ -9,7 +9,7 @@ import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, open, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
-import { isWithin } from '../../lib/paths.js';
+import { isWithin, joinPaths } from '../../lib/paths.js';
 import { plain } from '../../lib/text.js';
 import { O_PATH } from '../../lib/untrusted-files.js';
 
@@ -111,7 +111,7 @@ export async function openEntry(directory: FileHandle, name: string): Promise<Op
 
 /** Returns a path that stays in an open directory, even if somebody replaces that directory with a link. */
 export function pathIn(directory: FileHandle, name = ''): string {
-  return path.join(`/proc/self/fd/${String(directory.fd)}`, name);
+  return joinPaths(`/proc/self/fd/${String(directory.fd)}`, name);
 }
 
 async function describe(handle: FileHandle): Promise<OpenFile> {
@@ -174,7 +174,7 @@ class Walk {
       const entry = directory.stats.isDirectory() ? await openEntry(directory.handle, name) : null;
       if (entry === null) return [name, ...names];
       if (!entry.stats.isSymbolicLink()) {
-        this.#steps.push({ ...entry, realPath: path.join(directory.realPath, name) });
+        this.#steps.push({ ...entry, realPath: joinPaths(directory.realPath, name) });
         continue;
       }
       await entry.handle.close();

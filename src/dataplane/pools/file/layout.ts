@@ -34,7 +34,7 @@ export function backingDirectory(paths: Pick<HostPaths, 'pool'>, { pool, volumeI
 
 /** The file with the blocks of a replica. */
 export function backingFile(paths: Pick<HostPaths, 'pool'>, replica: ReplicaKey): string {
-  return path.join(backingDirectory(paths, replica), BACKING_FILE);
+  return childOf(backingDirectory(paths, replica), BACKING_FILE);
 }
 
 /** The file with the generation of a replica. Target.pm reads it too. */

@@ -7,6 +7,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { Format } from '../../../lib/formats/format.js';
 import { unlessMissing } from '../../../lib/files.js';
+import { joinPaths } from '../../../lib/paths.js';
 import { snapshotShape } from '../snapshots.js';
 
 export const DESCRIPTION_FILE = 'snapshot.json';
@@ -39,8 +40,7 @@ const known = new Map<string, Map<string, Known>>();
  * only if it has changed.
  */
 export async function readSnapshotDescription(directory: string): Promise<Description | undefined> {
-  // `path.join` would take as long as the call to the disk.
-  const file = `${directory}/${DESCRIPTION_FILE}`;
+  const file = joinPaths(directory, DESCRIPTION_FILE);
   const found = await unlessMissing(lstat(file));
   if (found === null) return undefined;
   const version = [found.dev, found.ino, found.size, found.ctimeMs].join(' ');

@@ -8,6 +8,7 @@ import { AppError } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../lib/files.js';
+import { joinPaths } from '../../../lib/paths.js';
 import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import type { HostPaths } from '../../host-paths.js';
 import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
@@ -75,7 +76,7 @@ export function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<Snap
     const mayBeLive = names.length > 0 && (await mayHaveOtherNames(live));
     const entries: SnapshotEntry[] = [];
     await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
-      const own = `${directory}/${name}`;
+      const own = joinPaths(directory, name);
       const entry = await (mayBeLive ? readEntryIn(own, live) : describeEntry(own));
       advance();
       if (entry !== null) entries.push(entry);
@@ -121,7 +122,7 @@ async function describeEntry(directory: string): Promise<SnapshotEntry | null> {
   const { replacedGeneration, name: givenName = name, ...described } = found;
   const isPending =
     replacedGeneration !== undefined &&
-    (await unlessMissing(lstat(path.join(directory, NEXT_FILE)))) !== null;
+    (await unlessMissing(lstat(joinPaths(directory, NEXT_FILE)))) !== null;
   const snapshot = { name, ...described };
   return { snapshot: givenName === name ? snapshot : asManual(snapshot), isPending, replacedGeneration };
 }
@@ -151,7 +152,7 @@ async function describeByData(directory: string, name: string): Promise<Snapshot
     allocatedBytes: data.blocks * 512,
     isCopy: true,
   };
-  return { snapshot, isPending: (await unlessMissing(lstat(path.join(directory, NEXT_FILE)))) !== null };
+  return { snapshot, isPending: (await unlessMissing(lstat(joinPaths(directory, NEXT_FILE)))) !== null };
 }
 
 export interface SnapshotData {
