@@ -26,6 +26,8 @@ export interface ExtensionHost {
 export interface VolumeExtension<Fields extends object = object> {
   readonly options?: ServiceOptions;
   readonly fields?: VolumeFields<Fields>;
+  /** The fields that it works out from the pool. A change of them rewrites no description of a volume. */
+  readonly derivedFields?: readonly string[];
   /** Checks the options of a new volume, and the changes of `volume update`. It answers from memory. */
   checkOptions?(host: ExtensionHost, options: Partial<Fields>): void;
   /** Checks whether the changes of `volume update` fit this volume. */
@@ -72,6 +74,11 @@ export class VolumeExtensions {
 
   status(host: ExtensionHost, volume: VolumeRecord): VolumeStatus {
     return Object.fromEntries(this.#all.flatMap((one) => Object.entries(one.status?.(host, volume) ?? {})));
+  }
+
+  withoutDerivedFields(volume: VolumeRecord): VolumeRecord {
+    const names = this.#all.flatMap(({ derivedFields = [] }) => derivedFields);
+    return { ...volume, ...Object.fromEntries(names.map((name) => [name, undefined])) };
   }
 
   /** Says which fields of a service are damaged in this record; null if none are. */

@@ -5,6 +5,7 @@ import { snapshotFields, type SnapshotFields, snapshotOptions } from './volume-f
 export const volumeExtension: VolumeExtension<SnapshotFields> = {
   options: snapshotOptions,
   fields: snapshotFields,
+  derivedFields: ['snapshots'] satisfies (keyof SnapshotFields)[],
   async checkUpdate(ctx, host, volume, { snapshotSchedule }) {
     if (snapshotSchedule !== undefined) await checkNewSchedule(ctx, host, volume, snapshotSchedule);
   },

@@ -85,8 +85,8 @@ export class Describer {
   }
 
   async #describe(ctx: Ctx, volume: VolumeRecord, origin: Origin, sinceMs: number): Promise<void> {
-    const { node, pools } = this.#deps;
-    const text = encodeDescription({ origin, volume });
+    const { extensions, node, pools } = this.#deps;
+    const text = encodeDescription({ origin, volume: extensions.withoutDerivedFields(volume) });
     const { descriptions } = poolOf(pools, volume);
     if (this.#written.get(volume.id) === text || !descriptions || !isStoredOn(volume, node)) return;
     await yieldToUrgentCalls(ctx.signal, sinceMs);
