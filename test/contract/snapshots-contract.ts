@@ -107,6 +107,8 @@ export function describeSnapshots(title: string, ctx: Ctx, start: () => Snapshot
       const snapshot = await pool.snapshots.commit(ctx, one, label);
       expect(snapshot).toMatchObject({ ...label, sizeBytes: one.sizeBytes, isCopy: !world.sharesBlocks });
       expect(await world.restart().snapshots.list(one)).toEqual([snapshot]);
+      expect(await pool.snapshots.list(one, snapshot.name)).toEqual([snapshot]);
+      expect(await pool.snapshots.list(one, 'other')).toEqual([]);
       expect(await contentOf('a')).toBe('at the capture');
       expect(await world.read(one)).toBe('later');
       expect(reports.at(-1)![0]).toBe(reports.at(-1)![1]);

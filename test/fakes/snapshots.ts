@@ -3,16 +3,7 @@
  * (contract/snapshots-contract.ts).
  */
 import type { FileSystem } from '../../src/config/values.js';
-import {
-  missingCapture,
-  missingSnapshot,
-  type Progress,
-  type Snapshot,
-  type SnapshotCost,
-  type SnapshotLabel,
-  type Snapshots,
-  takenName,
-} from '../../src/dataplane/pools/snapshots.js';
+import { missingCapture, missingSnapshot, onlyNamed, type Progress, type Snapshot, type SnapshotCost, type SnapshotLabel, type Snapshots, takenName } from '../../src/dataplane/pools/snapshots.js';
 import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
 
@@ -128,9 +119,10 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, pools:
     },
     discard: ({ volumeId }, name) =>
       effect(`discard ${volumeId}`, () => world.captures.delete(`${volumeId}@${name}`)),
-    async list({ pool, volumeId }) {
+    async list({ pool, volumeId }, only) {
       await pools.of(pool).requireDisk();
-      return all(volumeId).map(({ snapshot }) => snapshot);
+      const listed = all(volumeId).map(({ snapshot }) => snapshot);
+      return onlyNamed(listed, only);
     },
     async delete(_ctx, { pool, volumeId }, name) {
       await pools.of(pool).requireDisk();

@@ -69,9 +69,10 @@ export interface Snapshots {
   discard(replica: ReplicaKey, name: string): Promise<void>;
   /**
    * Lists the snapshots of a replica, the oldest first, also while it is in the trash.
+   * @param only the name of the one to list, if it exists. That can save the reading of all others
    * @throws `unavailable` if the pool cannot be read or lacks its disk
    */
-  list(replica: ReplicaKey): Promise<Snapshot[]>;
+  list(replica: ReplicaKey, only?: string): Promise<Snapshot[]>;
   /**
    * Calls `use` with the data of a snapshot, named as in `PrivateCopy`. It must not write to a path.
    * @throws `not_found` if the snapshot is missing
@@ -286,4 +287,9 @@ export function takenName(name: string): AppError {
 
 export function missingCapture(name: string): AppError {
   return new AppError('not_found', `snapshot ${name} was interrupted before it was complete: take it again`);
+}
+
+/** Applies the parameter `only` of `Snapshots.list`. */
+export function onlyNamed<Named extends { readonly name: string }>(all: Named[], only?: string): Named[] {
+  return only === undefined ? all : all.filter(({ name }) => name === only);
 }

@@ -42,9 +42,9 @@ export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
     checkRoutineSpace: (ctx, volume) => checkRoutineSpace(ctx, core, volume),
     begin: (ctx, request) => begin(ctx, core, kind, request),
     takeUrgent: (ctx, request) => new UrgentAttempt(ctx, core, request),
-    async list(ctx, name) {
+    async list(ctx, name, only) {
       await core.pauses.awaitAllUrgent();
-      return listSnapshots(ctx, core, await requireVolume(ctx, core, { name }));
+      return listSnapshots(ctx, core, await requireVolume(ctx, core, { name }), only);
     },
     remove: (ctx, volume, name) => remove(ctx, core, volume, name),
   };
@@ -114,7 +114,7 @@ async function remove(ctx: Ctx, core: Core, volumeName: string, name: string): P
   parseSnapshotName(name);
   await core.pauses.awaitAllUrgent();
   // The record in memory may lack a reservation that was just made.
-  await core.records.fetch(ctx, volumeName);
+  await core.records.fetchRecord(ctx, volumeName);
   const volume = await requireVolume(ctx, core, { name: volumeName });
   const { reservation } = volume;
   // Other operations, such as a rollback, may need the snapshot.

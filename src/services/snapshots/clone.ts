@@ -110,7 +110,7 @@ function snapshotStep(snapshots: SnapshotService): CloneStep {
     await clone.children.begin(ctx, 'snapshot', async (parent) => {
       const name = temporaryName(clone);
       // The snapshot may exist without its child operation, after a restore of older records.
-      if ((await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name)) return null;
+      if ((await pools.of(origin.pool).snapshots.list(origin, name)).length > 0) return null;
       if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
       await rejectLongHold(ctx, snapshots, originName);
       await clone.saveCheckpoint(ctx, { origin });
@@ -174,7 +174,7 @@ async function findSource(
   { volume, origin }: PendingClone,
 ): Promise<Snapshot> {
   const { volume: originName, snapshot: name = temporaryName(clone) } = splitOrigin(volume.from);
-  const source = (await pools.of(origin.pool).snapshots.list(origin)).find((one) => one.name === name);
+  const [source] = await pools.of(origin.pool).snapshots.list(origin, name);
   if (source !== undefined) return source;
   const isGone = records.volume(originName)?.id !== origin.volumeId;
   throw isGone ? originGoneError(volume) : missingSnapshotError(originName, name);

@@ -1,6 +1,6 @@
 /** Finds the volumes of a snapshot, and the hosts that take part. */
 import type { Ctx } from '../../context.js';
-import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import { onlyNamed, type Snapshot } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
@@ -36,15 +36,15 @@ export function runningUser(hosts: ExtensionHost, volume: VolumeRecord): string 
   throw new AppError('conflict', text);
 }
 
-/** Asks the controller for all snapshots of a volume, the oldest first. */
-export async function listSnapshots(ctx: Ctx, core: Core, volume: VolumeRecord): Promise<Snapshot[]> {
+/** Asks the controller for the snapshots of a volume, as in `Snapshots.list`. */
+export async function listSnapshots(ctx: Ctx, core: Core, volume: VolumeRecord, only?: string): Promise<Snapshot[]> {
   const node = runningController(core, volume);
   const all: Snapshot[] = [];
   for (;;) {
     const after = all.at(-1)?.sequence ?? -1;
-    const page = await core.link.request(ctx, node, listRoute, { volume: keyOf(volume), after });
+    const page = await core.link.request(ctx, node, listRoute, { volume: keyOf(volume), after, only });
     all.push(...page);
-    if (page.length < PAGE_LENGTH) return all;
+    if (page.length < PAGE_LENGTH) return onlyNamed(all, only);
   }
 }
 

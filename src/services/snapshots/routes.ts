@@ -44,6 +44,8 @@ export interface Commit extends AttemptKey {
 export interface Listing {
   readonly volume: VolumeKey;
   readonly after: number;
+  /** As in `Snapshots.list`. An older version ignores it. */
+  readonly only?: string | undefined;
 }
 
 /** Asks to delete a snapshot. */
@@ -142,7 +144,7 @@ export const checkRoutineSpaceRoute: RequestRoute<VolumeKey, undefined> = {
 export const listRoute: RequestRoute<Listing, Snapshot[]> = {
   name: 'snapshot-list',
   action: 'list the snapshots on',
-  input: z.object({ volume, after: z.number() }),
+  input: z.object({ volume, after: z.number(), only: z.string().optional() }),
   output: z.array(snapshotShape),
   timeoutMs: ANSWER_MS,
 };

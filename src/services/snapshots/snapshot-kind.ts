@@ -32,7 +32,7 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<SnapshotParameters, Checkpoint>;
 
-/** The snapshots that a volume has. */
+/** The snapshots that a volume has. Once the new one has a name, only one with that name counts. */
 interface Listed {
   readonly volume: VolumeRecord;
   readonly snapshots: readonly Snapshot[];
@@ -75,7 +75,7 @@ async function take(ctx: Ctx, core: Core, running: Running): Promise<void> {
   const lists = await Promise.all(
     volumes.map(async (key): Promise<Listed> => {
       const volume = await requireVolume(ctx, core, key);
-      return { volume, snapshots: await listSnapshots(ctx, core, volume) };
+      return { volume, snapshots: await listSnapshots(ctx, core, volume, nameOf(running)) };
     }),
   );
   const done = lists.filter(({ snapshots }) => snapshots.some(({ operation }) => operation === id));

@@ -36,8 +36,11 @@ export interface SnapshotService {
    * survive this process.
    */
   takeUrgent(ctx: Ctx, request: UrgentRequest): UrgentSnapshot;
-  /** Lists the snapshots of a volume, the oldest first. */
-  list(ctx: Ctx, volume: string): Promise<Snapshot[]>;
+  /**
+   * Lists the snapshots of a volume, the oldest first.
+   * @param only the name of the one to list, if it exists
+   */
+  list(ctx: Ctx, volume: string, only?: string): Promise<Snapshot[]>;
   /**
    * Deletes a snapshot for good.
    * @throws `not_found` if there is none; `conflict` while an operation of another kind has the volume

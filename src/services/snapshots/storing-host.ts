@@ -50,9 +50,9 @@ export function serveController(life: Ctx, link: LinkRoutes, core: Core): Privat
     (await core.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
     return undefined;
   });
-  link.serveRequest(life, listRoute, async (ctx, { input: { volume: key, after } }) => {
+  link.serveRequest(life, listRoute, async (ctx, { input: { volume: key, after, only } }) => {
     const volume = await requireVolume(ctx, core, key);
-    const all = await poolOf(core.pools, volume).snapshots.list(replicaOf(volume));
+    const all = await poolOf(core.pools, volume).snapshots.list(replicaOf(volume), only);
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
   });
   link.serveRequest(life, deleteRoute, (ctx, { input }) => deleteSnapshot(ctx, core, input).then(nothing));
@@ -91,7 +91,7 @@ async function deleteSnapshot(
   const volume = await requireVolume(ctx, core, key);
   const replica = replicaOf(volume);
   const { snapshots } = pools.of(replica.pool);
-  const found = (await snapshots.list(replica)).find((snapshot) => snapshot.name === name);
+  const [found] = await snapshots.list(replica, name);
   if (operation !== undefined && found?.operation !== operation) return;
   if (!found) throw missingSnapshotError(volume.name, name);
   await snapshots.delete(ctx, replica, name);

@@ -41,7 +41,10 @@ export class ReservationRecords {
     const byName = new Map(volumes.map((volume) => [volume.name, volume]));
     const sorted = [...byName.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
     const changes = sorted.map((volume) => ({
-      touched: [keys.volume(volume.name), ...(reservation.hold === 'none' ? [] : [keys.attachment(volume.id)])],
+      touched: [
+        keys.volume(volume.name),
+        ...(reservation.hold === 'none' ? [] : [keys.attachment(volume.id)]),
+      ],
       decide: () => this.#decideToReserve(volume, reservation),
     }));
     return this.#writeAll(ctx, changes);

@@ -448,7 +448,12 @@ describe('a record that cannot be read', () => {
       expect(await findMissingOperations(ctx, memory, known)).toEqual([]);
       second.goOn();
       await until(running, { state: 'succeeded' });
-      await known.reservations.reserve(ctx, [volume], { operation: 'lost', kind: 'polish', node: 'one', hold: 'none' });
+      await known.reservations.reserve(ctx, [volume], {
+        operation: 'lost',
+        kind: 'polish',
+        node: 'one',
+        hold: 'none',
+      });
       if (result !== null)
         await memory.transact(ctx, { if: [], then: [{ put: keys.operationResult('lost'), value: result }] });
       expect(await findMissingOperations(ctx, memory, known)).toMatchObject([

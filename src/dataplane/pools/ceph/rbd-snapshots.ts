@@ -7,17 +7,7 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
 import { isAborted, unlessAborted } from '../../../lib/sleep.js';
 import { shortfallOf } from '../pool-space.js';
-import {
-  type CloneSource,
-  missingCapture,
-  type PrivateCopy,
-  type Progress,
-  type ReplicaRollback,
-  type Snapshot,
-  type SnapshotCost,
-  type SnapshotLabel,
-  type Snapshots,
-} from '../snapshots.js';
+import { type CloneSource, missingCapture, onlyNamed, type PrivateCopy, type Progress, type ReplicaRollback, type Snapshot, type SnapshotCost, type SnapshotLabel, type Snapshots } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
 import { howToEnlarge, lateError } from './client/ceph.js';
 import { clone, findSnapshots, requireSnapshot } from './clone.js';
@@ -160,9 +150,10 @@ export class RbdSnapshots implements Snapshots {
     if (tag !== undefined) await this.#remove(replica, tag);
   }
 
-  async list(replica: ReplicaKey): Promise<Snapshot[]> {
+  async list(replica: ReplicaKey, only?: string): Promise<Snapshot[]> {
     const { snapshots } = await findSnapshots(this.#parts.pools.open(replica.pool), replica);
-    return snapshots.map(({ snapshot }) => snapshot);
+    const all = snapshots.map(({ snapshot }) => snapshot);
+    return onlyNamed(all, only);
   }
 
   async delete(ctx: Ctx, replica: ReplicaKey, name: string): Promise<void> {

@@ -298,9 +298,9 @@ export class FileSnapshots implements Snapshots {
     await Promise.all([this.#captures.discard(key), this.#drafts.discard(key)]);
   }
 
-  async list(replica: ReplicaKey): Promise<Snapshot[]> {
+  async list(replica: ReplicaKey, only?: string): Promise<Snapshot[]> {
     await requireDisk(this.#parts.paths, replica.pool);
-    return readSnapshots(this.#parts.paths, replica);
+    return readSnapshots(this.#parts.paths, replica, only);
   }
 
   read<Result>(
@@ -311,7 +311,7 @@ export class FileSnapshots implements Snapshots {
   ): Promise<Result> {
     const { paths } = this.#parts;
     return this.#readers.run(directoryOf(paths, replica, name), ctx.signal, async () => {
-      if (!(await this.list(replica)).some((one) => one.name === name)) throw missingSnapshot(name);
+      if ((await this.list(replica, name)).length === 0) throw missingSnapshot(name);
       return use(path.join(snapshotsDirectory(paths, replica), name, BACKING_FILE));
     });
   }

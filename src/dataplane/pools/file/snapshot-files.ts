@@ -11,7 +11,7 @@ import { syncPath, unlessMissing } from '../../../lib/files.js';
 import { joinPaths } from '../../../lib/paths.js';
 import { parseSnapshotName, SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import type { HostPaths } from '../../host-paths.js';
-import { missingSnapshot, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
+import { missingSnapshot, onlyNamed, type Snapshot, type SnapshotLabel, takenName } from '../snapshots.js';
 import type { ReplicaKey } from '../pool.js';
 import {
   BACKING_FILE,
@@ -64,15 +64,15 @@ export function directoryOf(paths: HostPaths, replica: ReplicaKey, name: string)
  * Reads the directories of all snapshots of a replica, the oldest first. A command on a project does that
  * many times for each volume, so a snapshot usually costs only one call to the disk.
  */
-export function readEntries(paths: HostPaths, replica: ReplicaKey): Promise<SnapshotEntry[]> {
+export function readEntries(paths: HostPaths, replica: ReplicaKey, only?: string): Promise<SnapshotEntry[]> {
   const directory = paths.view(snapshotsDirectory(paths, replica));
   const live = paths.view(backingFile(paths, replica));
   return readFromPool(replica.pool, async (advance) => {
     // Skips directories that no command could name, such as a user's copy `first~`.
-    const names = ((await unlessMissing(readdir(directory, { withFileTypes: true }))) ?? [])
-      .filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name))
-      .map(({ name }) => name);
-    forgetDescriptions(directory, new Set(names));
+    const listed = (await unlessMissing(readdir(directory, { withFileTypes: true }))) ?? [];
+    const all = listed.filter((found) => found.isDirectory() && SNAPSHOT_NAME.test(found.name));
+    forgetDescriptions(directory, new Set(all.map(({ name }) => name)));
+    const names = onlyNamed(all, only).map(({ name }) => name);
     const mayBeLive = names.length > 0 && (await mayHaveOtherNames(live));
     const entries: SnapshotEntry[] = [];
     await forEachConcurrently(names, READS_AT_ONCE, async (name) => {
@@ -91,8 +91,8 @@ function byAge({ snapshot: one }: SnapshotEntry, { snapshot: other }: SnapshotEn
 }
 
 /** Lists the snapshots of a replica, the oldest first. */
-export async function readSnapshots(paths: HostPaths, replica: ReplicaKey): Promise<Snapshot[]> {
-  const entries = await readEntries(paths, replica);
+export async function readSnapshots(paths: HostPaths, replica: ReplicaKey, only?: string): Promise<Snapshot[]> {
+  const entries = await readEntries(paths, replica, only);
   return entries.filter(({ isPending }) => !isPending).map(({ snapshot }) => snapshot);
 }
 

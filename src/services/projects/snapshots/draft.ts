@@ -53,17 +53,8 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
   const { project, kind, objects, periods, incoming = [], finished, restored, rollback } = request;
   const { networks, volumes } = objects;
   const { manifests, damaged } = await deps.store.list(project);
-  const ofVolumes = await Promise.all(
-    volumesWithSnapshot({ volumes, incoming }).map(({ name }) => deps.snapshots.list(ctx, name)),
-  );
-  const taken = new Set([...damaged, ...[...manifests, ...ofVolumes.flat()].map(({ name }) => name)]);
   const now = new Date();
-  const name = request.name ?? nameByTime(now, taken, PREFIXES[kind]);
-  if (taken.has(name))
-    throw new AppError(
-      'conflict',
-      `project ${project} or one of its volumes already has a snapshot ${name}: choose another name`,
-    );
+  const name = await chooseName(ctx, deps, request, now, [...damaged, ...manifests.map((one) => one.name)]);
   const places = (await findPlaces(ctx, deps, request)).filter(
     (place) => place.kind !== 'local volume' || !request.setAside?.includes(place.source),
   );
@@ -95,6 +86,26 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
   if (kind !== 'rollback') rejectIfWithoutData(draft);
   await deps.store.save(draft);
   return draft;
+}
+
+/** @param used the names of the project's snapshots */
+async function chooseName(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  request: DraftRequest,
+  now: Date,
+  used: readonly string[],
+): Promise<string> {
+  const { project, kind, objects, incoming = [] } = request;
+  const volumes = volumesWithSnapshot({ volumes: objects.volumes, incoming });
+  const name = request.name ?? nameByTime(now, new Set(used), PREFIXES[kind]);
+  const ofVolumes = await Promise.all(volumes.map((volume) => deps.snapshots.list(ctx, volume.name, name)));
+  if (!used.includes(name) && ofVolumes.flat().length === 0) return name;
+  if (request.name === undefined) return chooseName(ctx, deps, request, now, [...used, name]);
+  throw new AppError(
+    'conflict',
+    `project ${project} or one of its volumes already has a snapshot ${name}: choose another name`,
+  );
 }
 
 /** Its user would rely on it before an update. A project that has no data can have snapshots. */

@@ -47,8 +47,11 @@ export async function haveSnapshots(
   draft: Manifest,
   volumes: readonly SavedVolume[],
 ): Promise<boolean> {
-  const found = await Promise.all(volumes.map((volume) => findSnapshot(ctx, deps, draft, volume)));
-  return !found.includes(null);
+  const find = (volume: SavedVolume) => findSnapshot(ctx, deps, draft, volume);
+  // Usually they have none, which the first one shows.
+  const [first, ...others] = volumes;
+  if (first !== undefined && (await find(first)) === null) return false;
+  return !(await Promise.all(others.map(find))).includes(null);
 }
 
 /**
@@ -82,8 +85,8 @@ export async function findSnapshot(
 ): Promise<FoundSnapshot | null> {
   const record = await findSavedVolume(ctx, deps, volume);
   if (record === null) return null;
-  const found = (await deps.snapshots.list(ctx, record.name)).find((one) => belongsToManifest(manifest, one));
-  return found ? { ...found, volume: record.name } : null;
+  const [found] = await deps.snapshots.list(ctx, record.name, manifest.name);
+  return found && belongsToManifest(manifest, found) ? { ...found, volume: record.name } : null;
 }
 
 /** A snapshot, with the name that its volume has now. */
