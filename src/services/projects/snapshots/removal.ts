@@ -3,6 +3,8 @@
  * after a crash.
  */
 import type { Ctx } from '../../../context.js';
+import { WRITES_AT_ONCE } from '../../../cluster/state/record-cache.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { ProjectDeps } from '../deps.js';
 import { releaseImages } from './kept-images.js';
@@ -16,10 +18,10 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
   // Finds the parts first, so that nothing changes if the host of a volume is unavailable.
   const found = await findParts(ctx, deps, manifest);
   await deps.store.save({ ...manifest, state: 'removing' });
-  for (const { volume } of found) {
+  await forEachConcurrently(found, WRITES_AT_ONCE, async ({ volume }) => {
     await deps.snapshots.remove(ctx, volume, name);
     await failPoint('after project has removed a snapshot');
-  }
+  });
   await releaseImages(ctx, deps, project);
   await deps.store.delete(project, name);
   if (manifest.state === 'complete') noteEvent(deps, 'destroy', manifest);
@@ -27,8 +29,9 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
 
 /** Removes the snapshots that the volumes have of a manifest that is not complete. */
 export async function removeParts(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
-  for (const { volume } of await findParts(ctx, deps, manifest))
-    await deps.snapshots.remove(ctx, volume, manifest.name);
+  await forEachConcurrently(await findParts(ctx, deps, manifest), WRITES_AT_ONCE, ({ volume }) =>
+    deps.snapshots.remove(ctx, volume, manifest.name),
+  );
 }
 
 /** Makes a draft visible. */
