@@ -113,8 +113,9 @@ export class SnapshotSpace {
     const { balloons, pools } = this.#deps;
     const { replica } = need;
     const pool = pools.of(replica.pool);
-    const { id } = await pool.disk();
-    const claim = await this.#locks.run(id, ctx.signal, async () => this.#claim(ctx, need, await measure()));
+    // Before the lock, so that the volumes of a snapshot share the checks of their pool.
+    const [{ id }, demand] = [await pool.disk(), await measure()];
+    const claim = await this.#locks.run(id, ctx.signal, () => this.#claim(ctx, need, demand));
     const release = () => {
       claim.release();
       // A clone that has failed has no data to count, and a move has none yet.
