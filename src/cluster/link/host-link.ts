@@ -25,6 +25,8 @@ export interface HostLinkOptions {
 /** The default time between two checks, and the time that a host has to answer one. */
 const CHECK_MS = 5000;
 const REQUEST_TIMEOUT_MS = 15_000;
+/** Made once, because the stack trace of a new reason costs more than many a request to this host. */
+const ENDED = new DOMException('This operation was aborted', 'AbortError');
 
 /** The link of this host. It works until the signal of its context aborts. */
 export class HostLink extends Routes implements Link {
@@ -82,7 +84,7 @@ export class HostLink extends Routes implements Link {
         await this.runRequest(this.#ownCall(route, input, [ctx.signal, ended.signal]), onProgress),
       );
     } finally {
-      ended.abort();
+      ended.abort(ENDED);
     }
   }
 
