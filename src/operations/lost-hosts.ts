@@ -6,7 +6,7 @@ import type { Ctx } from '../context.js';
 import type { OperationRecord, VolumeRecord } from '../cluster/state/records.js';
 import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
-import type { VolumeKey } from '../volumes/records/volume-records.js';
+import type { VolumeKey } from '../volumes/records/known-volumes.js';
 import { controllerOf, isShared, withController } from '../volumes/records/volume.js';
 import { isDuplicateNode } from '../volumes/volume-errors.js';
 import type { OperationKind } from './operation.js';

@@ -9,7 +9,7 @@ import type { AppError } from '../errors.js';
 import type { Backoff } from '../lib/retry.js';
 import type { Parent } from '../cluster/state/operation-record.js';
 import type { OperationRecord, Reservation } from '../cluster/state/records.js';
-import type { VolumeKey } from '../volumes/records/volume-records.js';
+import type { VolumeKey } from '../volumes/records/known-volumes.js';
 import type { OperationContainers } from './suspension/operation-containers.js';
 
 /** What it takes to read the records of one kind. */

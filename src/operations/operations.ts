@@ -12,7 +12,8 @@ import { newOperationRecord } from '../cluster/state/operation-record.js';
 import { type OperationRecord, records, type VolumeRecord } from '../cluster/state/records.js';
 import { changesOf, type Comparison, type Entry, type State } from '../cluster/state/state.js';
 import { unchanged } from '../cluster/state/transaction.js';
-import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
+import type { VolumeKey } from '../volumes/records/known-volumes.js';
+import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import { type LocalRequests, UnrequestedError } from './local-requests.js';
 import {
   isAdvancing,

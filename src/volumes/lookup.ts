@@ -3,7 +3,7 @@ import type { VolumeRecord } from '../cluster/state/records.js';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import type { ExtensionHost } from './extensions.js';
-import type { VolumeKey } from './records/volume-records.js';
+import type { VolumeKey } from './records/known-volumes.js';
 
 /**
  * Returns the record of a volume: from memory if it is there, so that snapshots can be listed without etcd.

@@ -3,7 +3,17 @@
  * (contract/snapshots-contract.ts).
  */
 import type { FileSystem } from '../../src/config/values.js';
-import { missingCapture, missingSnapshot, onlyNamed, type Progress, type Snapshot, type SnapshotCost, type SnapshotLabel, type Snapshots, takenName } from '../../src/dataplane/pools/snapshots.js';
+import {
+  missingCapture,
+  missingSnapshot,
+  onlyNamed,
+  type Progress,
+  type Snapshot,
+  type SnapshotCost,
+  type SnapshotLabel,
+  type Snapshots,
+  takenName,
+} from '../../src/dataplane/pools/snapshots.js';
 import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import { AppError } from '../../src/errors.js';
 

@@ -23,7 +23,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
 import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { isInCutover, isAt, withCutoverReplica, withoutReplicas } from '../../volumes/records/moving.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import {
   activeReplica,
   controllerOf,

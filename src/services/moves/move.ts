@@ -20,7 +20,7 @@ import {
   withDestination,
   withoutReplicas,
 } from '../../volumes/records/moving.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import { activeReplica, isHeldExclusively, withController } from '../../volumes/records/volume.js';
 import { LostDataError } from '../../dataplane/pools/pool.js';
 import { type OutgoingMove, type MoveSender, PassError, LostHostError } from './sender.js';

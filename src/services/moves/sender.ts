@@ -20,7 +20,7 @@ import {
   withCutoverReplica,
   withSwitchedReplicas,
 } from '../../volumes/records/moving.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import { activeReplica, isHeldExclusively, replicaOf } from '../../volumes/records/volume.js';
 import { planTargetRecord } from '../../volumes/requests/creation.js';
 import { rejectIfDuplicateNode, volumeInUseError } from '../../volumes/volume-errors.js';

@@ -13,7 +13,7 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { requireVolume } from '../../volumes/lookup.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import type { Core } from '../core.js';
 import { type SharedLabel, VolumeCapture } from './capture.js';
 import type { PrivateSnapshot } from './private-snapshots.js';

@@ -21,7 +21,7 @@ import { formatDuration } from '../../lib/duration.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { mustFileSystemGrow, withGrownReplica, withReplacedData } from '../../volumes/records/growth.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import { activeReplica, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { CLONE_OPERATION, splitOrigin } from '../../volumes/requests/cloning.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';

@@ -37,7 +37,12 @@ export function runningUser(hosts: ExtensionHost, volume: VolumeRecord): string 
 }
 
 /** Asks the controller for the snapshots of a volume, as in `Snapshots.list`. */
-export async function listSnapshots(ctx: Ctx, core: Core, volume: VolumeRecord, only?: string): Promise<Snapshot[]> {
+export async function listSnapshots(
+  ctx: Ctx,
+  core: Core,
+  volume: VolumeRecord,
+  only?: string,
+): Promise<Snapshot[]> {
   const node = runningController(core, volume);
   const all: Snapshot[] = [];
   for (;;) {

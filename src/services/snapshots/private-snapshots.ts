@@ -5,7 +5,7 @@
 import type { Ctx } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import type { AttemptKey } from './routes.js';
 
 export interface PrivateSnapshots {

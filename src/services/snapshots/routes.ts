@@ -9,7 +9,7 @@ import {
 } from '../../dataplane/pools/snapshots.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 
 /** Names one attempt to capture one volume. */
 export interface AttemptKey {

@@ -11,7 +11,7 @@ import type { Snapshot, SnapshotCost, SnapshotKind } from '../../dataplane/pools
 import { AppError } from '../../errors.js';
 import type { SnapshotReference } from '../../lib/snapshot-names.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 
 export interface SnapshotService {

@@ -32,7 +32,7 @@ import {
   type Shortage,
 } from './routes.js';
 import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import { missingSnapshotError } from '../../volumes/volume-errors.js';
 import type { Core } from '../core.js';
 

@@ -18,7 +18,7 @@ import { noteHold, setTimeLimit } from '../../lib/overload.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import { requireVolume } from '../../volumes/lookup.js';
-import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../volumes/records/known-volumes.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import type { Core } from '../core.js';
 import { VolumeCapture } from './capture.js';

@@ -1,6 +1,6 @@
 /** Tells users why a volume on this host's disk is not adopted, and what they can do. */
 import { type Advice, advice, adviceOf, command } from '../../lib/remedy.js';
-import type { VolumeKey } from '../records/volume-records.js';
+import type { VolumeKey } from '../records/known-volumes.js';
 import type { Blocker } from './verdict.js';
 
 export interface Explanation {

@@ -21,6 +21,9 @@ import type { Entry } from '../../cluster/state/state.js';
 import { beingRemovedError, incompleteVolumeError, reservedError } from '../volume-errors.js';
 import { isBookkeeping, replicaOn } from './volume.js';
 
+/** Identifies a volume: its name can later belong to another volume. */
+export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
+
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
 
 /**

@@ -7,9 +7,8 @@ import { keys } from '../../cluster/state/keys.js';
 import { records, type Reservation, type VolumeRecord } from '../../cluster/state/records.js';
 import type { Comparison } from '../../cluster/state/state.js';
 import { volumeInUseError } from '../volume-errors.js';
-import type { KnownVolumes } from './known-volumes.js';
+import type { KnownVolumes, VolumeKey } from './known-volumes.js';
 import type { Decision, RecordWriter } from './record-writer.js';
-import type { VolumeKey } from './volume-records.js';
 
 /** What to write for one volume. */
 interface Change {

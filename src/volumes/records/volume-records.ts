@@ -11,7 +11,7 @@ import { AdoptionRecords, markGivenUp } from './adoption-records.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
 import { deleteIdKey, idKeys, putIdKey, replaceIdKey } from './id-keys.js';
-import { KnownVolumes, decodeCached, decodeAll } from './known-volumes.js';
+import { KnownVolumes, decodeCached, decodeAll, type VolumeKey } from './known-volumes.js';
 import { noTeardown, RecordWriter, type Transact } from './record-writer.js';
 import { ReservationRecords } from './reservation-records.js';
 import { TrashRecords } from './trash-records.js';
@@ -437,6 +437,3 @@ export class VolumeRecords extends KnownVolumes {
     return this.#writer.rejectDuringTeardown(ctx, name);
   }
 }
-
-/** Identifies a volume: its name can later belong to another volume. */
-export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;

@@ -18,7 +18,7 @@ import {
 import type { VolumeDeps } from '../deps.js';
 import type { NewVolume } from '../placement.js';
 import { isUnavailable } from '../records/liveness.js';
-import type { VolumeKey } from '../records/volume-records.js';
+import type { VolumeKey } from '../records/known-volumes.js';
 import { controllerOf, isShared, optionsOf, storingNode } from '../records/volume.js';
 import { drainedNodeError } from '../volume-errors.js';
 

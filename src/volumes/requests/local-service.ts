@@ -20,7 +20,7 @@ import type { VolumeWork } from '../converge/volume-work.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
-import type { VolumeKey } from '../records/volume-records.js';
+import type { VolumeKey } from '../records/known-volumes.js';
 import { mountFailure, beingRemovedError, incompleteVolumeError } from '../volume-errors.js';
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';

@@ -7,7 +7,18 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
 import { isAborted, unlessAborted } from '../../../lib/sleep.js';
 import { shortfallOf } from '../pool-space.js';
-import { type CloneSource, missingCapture, onlyNamed, type PrivateCopy, type Progress, type ReplicaRollback, type Snapshot, type SnapshotCost, type SnapshotLabel, type Snapshots } from '../snapshots.js';
+import {
+  type CloneSource,
+  missingCapture,
+  onlyNamed,
+  type PrivateCopy,
+  type Progress,
+  type ReplicaRollback,
+  type Snapshot,
+  type SnapshotCost,
+  type SnapshotLabel,
+  type Snapshots,
+} from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
 import { howToEnlarge, lateError } from './client/ceph.js';
 import { clone, findSnapshots, requireSnapshot } from './clone.js';

@@ -91,7 +91,11 @@ function byAge({ snapshot: one }: SnapshotEntry, { snapshot: other }: SnapshotEn
 }
 
 /** Lists the snapshots of a replica, the oldest first. */
-export async function readSnapshots(paths: HostPaths, replica: ReplicaKey, only?: string): Promise<Snapshot[]> {
+export async function readSnapshots(
+  paths: HostPaths,
+  replica: ReplicaKey,
+  only?: string,
+): Promise<Snapshot[]> {
   const entries = await readEntries(paths, replica, only);
   return entries.filter(({ isPending }) => !isPending).map(({ snapshot }) => snapshot);
 }

@@ -4,7 +4,7 @@
  */
 import { AppError } from '../../../errors.js';
 import { few } from '../../../lib/text.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import { type BackupIdentity, byTime } from '../format.js';

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { RunningOperation } from '../../../operations/operation.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import { isProjectName } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup, BackupIdentity } from '../format.js';

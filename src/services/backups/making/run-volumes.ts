@@ -14,7 +14,7 @@ import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few, plain } from '../../../lib/text.js';
 import { keyOf, requireVolume } from '../../../volumes/lookup.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import { isProjectName } from '../../projects/front.js';
 import type { PlacedCopy, PrivateSnapshot } from '../../snapshots/front.js';
 import { lineageOf } from '../backup-plan.js';

@@ -13,7 +13,7 @@ import { keyOf, requireVolume } from '../../../volumes/lookup.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
 import { isForProject, PROJECT_UNPROTECT } from '../../projects/front.js';

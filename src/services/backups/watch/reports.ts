@@ -8,7 +8,7 @@ import { hasCode } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { releasedUpTo } from '../backup-health.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import type { Core } from '../../core.js';
 import { type Backup, dataBytesOf } from '../format.js';
 import type { Repository } from '../restic/restic.js';

@@ -5,7 +5,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
-import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/known-volumes.js';
 import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { releaseImages } from '../snapshots/kept-images.js';
