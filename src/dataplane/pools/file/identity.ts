@@ -409,15 +409,17 @@ async function compareNames(
   const directory = path.dirname(file);
   const identity = await identify(paths.view(file));
   const names = (await unlessMissing(readdir(paths.view(directory)))) ?? [];
-  await rememberChange(paths.view(file), identity);
+  // For `hasReturned`.
+  if (identity !== null && names.includes(secondName(inodeOf(identity))))
+    lastChanges.set(identity, (await lstat(paths.view(file))).mtimeMs);
   for (const name of names) {
-    const used = path.join(directory, name);
     const number = USED_FILE.exec(name)?.[1];
     if (number === undefined || number === inodeOf(identity)) continue;
+    const used = path.join(directory, name);
     if (inodeOf(await identify(paths.view(used))) === number)
       throw new AppError('conflict', explain(file, used, identity === null));
   }
-  if (openFile === undefined || openFile === identity) return rejectMarked(paths, { pool, volumeId });
+  if (openFile === undefined || openFile === identity) return rejectMarked(paths, { pool, volumeId }, names);
   throw new AppError(
     'conflict',
     `running containers do not use the volume's backing file ${file}, but an earlier one: it was deleted, or its directory or disk was replaced. Before you stop ` +
@@ -425,17 +427,12 @@ async function compareNames(
   );
 }
 
-async function rejectMarked(paths: HostPaths, replica: ReplicaKey): Promise<void> {
+/** @param names those in the directory of the replica */
+async function rejectMarked(paths: HostPaths, replica: ReplicaKey, names: readonly string[]): Promise<void> {
   const file = backingFile(paths, replica);
-  if (await hasMarker(paths, replica, OVERWRITTEN)) throw new AppError('conflict', explainOverwritten(file));
-  if (await hasMarker(paths, replica, OUTDATED))
-    throw new AppError('conflict', explainOutdated(path.dirname(file)));
-}
-
-/** For `hasReturned`. */
-async function rememberChange(file: string, identity: string | null): Promise<void> {
-  if (identity !== null && (await hasEntry(usedName(file, identity))))
-    lastChanges.set(identity, (await lstat(file)).mtimeMs);
+  const isMarked = async (name: string) => names.includes(name) && (await hasMarker(paths, replica, name));
+  if (await isMarked(OVERWRITTEN)) throw new AppError('conflict', explainOverwritten(file));
+  if (await isMarked(OUTDATED)) throw new AppError('conflict', explainOutdated(path.dirname(file)));
 }
 
 /**
