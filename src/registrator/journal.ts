@@ -343,6 +343,8 @@ export class JournalIndex {
    */
   readonly #sizes = new Map<string, number>();
   #totalBytes = 0;
+  /** No key sorts after this one. A full journal is trimmed after each write, which must not read all keys. */
+  #lastKey = '';
 
   get size(): number {
     return this.#sizes.size;
@@ -356,13 +358,15 @@ export class JournalIndex {
     if (this.#sizes.has(key)) return;
     this.#sizes.set(key, bytes);
     this.#totalBytes += bytes;
+    if (key > this.#lastKey) this.#lastKey = key;
   }
 
   /** The keys to delete so that the journal stays within the bounds: at most `atMost`. */
   surplus({ maxRecords, maxBytes, oldestKey, newestKey }: JournalBounds, atMost: number): string[] {
     let [count, bytes] = [this.size, this.#totalBytes];
     const isFull = () => count > maxRecords || bytes > maxBytes;
-    const ahead = isFull() ? [...this.#sizes].filter(([key]) => key > newestKey) : [];
+    const mayBeAhead = isFull() && this.#lastKey > newestKey;
+    const ahead = mayBeAhead ? [...this.#sizes].filter(([key]) => key > newestKey) : [];
     const surplus = new Set<string>();
     for (const entries of [ahead, this.#sizes]) {
       for (const [key, size] of entries) {
