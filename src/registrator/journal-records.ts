@@ -223,10 +223,11 @@ export async function readJournal(ctx: Ctx, state: Pick<State, 'range'>, query: 
     let newest: Found[] = [];
     for (const node of nodes) {
       const { entries } = await state.range(limited, keys.eventsOf(node) + slice);
-      const read = selectEvents(entries, query, range);
-      damaged += read.damaged;
       // One event more than the limit, to know whether the result is truncated.
-      newest = [...newest, ...read.found].sort(newerFirst).slice(0, limit - newestFirst.length + 1);
+      const wanted = limit - newestFirst.length + 1;
+      const read = selectNewest(entries, query, range, wanted);
+      damaged += read.damaged;
+      newest = [...newest, ...read.found].sort(newerFirst).slice(0, wanted);
     }
     for (const { event, size } of newest) {
       chars += size;
@@ -295,11 +296,13 @@ function newerFirst(a: Found, b: Found): number {
   return a.at < b.at ? 1 : -1;
 }
 
-function selectEvents(entries: readonly Entry[], query: JournalQuery, range: TimeRange) {
+/** @param entries of one node, so the oldest is first */
+function selectNewest(entries: readonly Entry[], query: JournalQuery, range: TimeRange, atMost: number) {
   const [since, until] = [timeDigits(range.sinceNano), timeDigits(range.untilNano)];
   const found: Found[] = [];
   let damaged = 0;
-  for (const { key, value } of entries) {
+  for (const { key, value } of entries.toReversed()) {
+    if (found.length === atMost) break;
     const at = key.slice(key.lastIndexOf('/') + 1);
     const time = /^(\d{20})-/.exec(at)?.[1];
     if (time !== undefined && (time < since || time > until)) continue;

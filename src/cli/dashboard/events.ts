@@ -6,9 +6,11 @@ import { eventRow } from '../events.js';
 import type { EventRows } from './messages.js';
 
 const SHOWN = 200;
-const PAGE = 1000;
-/** Bounds the work of the plugin, which the page repeats. */
-const MAX_PAGES = 4;
+/**
+ * How many events it searches, in each call. That bounds the work of the plugin, which the page repeats. Each
+ * call can read the whole journal, so there are few.
+ */
+const PAGES = [1000, 3000];
 
 export async function readEvents(
   admin: AdminClient,
@@ -24,13 +26,13 @@ export async function readEvents(
 
 async function readUserEvents(admin: AdminClient): Promise<EventMessage[]> {
   let all: readonly EventMessage[] = [];
-  for (let pages = 1; ; pages += 1) {
+  for (const limit of PAGES) {
     const until = all[0] && timeBefore(all[0]);
-    const { events, truncated } = await admin.get('/v1/events', { limit: String(PAGE), until });
+    const { events, truncated } = await admin.get('/v1/events', { limit: String(limit), until });
     all = [...events, ...all];
-    const wanted = withoutOwn(all);
-    if (wanted.length >= SHOWN || !truncated || pages === MAX_PAGES) return wanted.slice(-SHOWN);
+    if (!truncated || withoutOwn(all).length >= SHOWN) break;
   }
+  return withoutOwn(all).slice(-SHOWN);
 }
 
 /** In seconds since 1970, with all digits. */
