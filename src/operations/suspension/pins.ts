@@ -115,7 +115,7 @@ export class ContainerPins implements Pins {
     const pinned: string[] = [];
     for (const name of await this.#namesOf(operation)) {
       const ofPin = await this.#volumesOf(name);
-      if (ofPin.length > 0 && (await this.#runs(ctx, name))) pinned.push(...ofPin);
+      if (ofPin.some((one) => volumes.includes(one)) && (await this.#runs(ctx, name))) pinned.push(...ofPin);
     }
     const unpinned = volumes.filter((one) => !pinned.includes(one));
     await this.#startForVolumes(ctx, operation, await this.#prunable(ctx, unpinned));

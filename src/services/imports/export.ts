@@ -20,6 +20,7 @@ import type { Container } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { FreshCalls } from '../../lib/shared-calls.js';
 import { few, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Core } from '../core.js';
@@ -58,6 +59,9 @@ export class Export {
   readonly #plan: ExportPlan;
   readonly #directories: Directories;
   readonly #users: RecreatedUsers;
+  readonly #pins = new FreshCalls<void>();
+  /** The local volumes that wait for a pin. */
+  readonly #unpinned: string[] = [];
 
   constructor(core: Core, directories: Directories, operation: RunningOperation<ExportPlan>) {
     this.#core = core;
@@ -269,8 +273,16 @@ export class Export {
     const local = await engine.inspect(ctx, 'volumes', to);
     if (local?.Driver !== 'local') throw new AppError('unavailable', `the local volume ${to} was removed`);
     // The volume has no option against a prune, and no container yet.
-    await this.#operation.containers.pin(ctx, { images: [], volumes: [to] });
+    await this.#pin(ctx, to);
     await this.#directories.setAside(ctx, { from: copy, to: local.Mountpoint });
     await engine.remove(ctx, 'volumes', this.#copyOf(one));
+  }
+
+  /** The volumes that come during the start of one pin share the next. */
+  #pin(ctx: Ctx, volume: string): Promise<void> {
+    this.#unpinned.push(volume);
+    return this.#pins.run('', () =>
+      this.#operation.containers.pin(ctx, { images: [], volumes: this.#unpinned.splice(0) }),
+    );
   }
 }
