@@ -25,6 +25,10 @@ export interface MountEntry {
   readonly superOptions: readonly string[];
 }
 
+/** A table has the same lines as its last version, except for a few. */
+const parsedLines = new Map<string, MountEntry>();
+const MAX_PARSED_LINES = 2000;
+
 /** One mount of a volume reads the table many times, and a large host has hundreds of lines in it. */
 const parseOwnMounts = reusingLast(parseMountInfo);
 
@@ -43,7 +47,16 @@ export function parseMountInfo(text: string): MountEntry[] {
   return text
     .split('\n')
     .filter((line) => line !== '')
-    .map(parseLine);
+    .map((line) => parsedLines.get(line) ?? parseNewLine(line));
+}
+
+function parseNewLine(inTable: string): MountEntry {
+  if (parsedLines.size >= MAX_PARSED_LINES) parsedLines.clear();
+  // A part of a string keeps all of that in memory, and its copy does not.
+  const line = Buffer.from(inTable).toString();
+  const entry = parseLine(line);
+  parsedLines.set(line, entry);
+  return entry;
 }
 
 function parseLine(line: string): MountEntry {
