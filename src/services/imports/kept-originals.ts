@@ -3,10 +3,13 @@ import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { nameOf } from '../../docker/containers.js';
+import type { ContainerSummary } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
 import type { Core } from '../core.js';
+import { AT_ONCE } from './copies.js';
 import type { Directories, DirectoriesOf, FoundDirectory } from './directories.js';
 import { KEPT_LABEL } from './originals.js';
 
@@ -62,7 +65,8 @@ export class KeptOriginals {
   async hide(ctx: Ctx, original: KeptOriginal): Promise<KeptOriginal | null> {
     const { identity, name } = original;
     const from = await this.find(ctx, original);
-    if (from === null || (await this.#usersOf(ctx, name, from)).length > 0) return null;
+    if (from === null) return null;
+    if (usersOf(await this.#core.engine.list(ctx, 'containers'), name, from).length > 0) return null;
     const directories = this.#ownDirectoriesOf(original);
     const to = await this.#hiddenPathOf(ctx, original, from);
     // If that directory is a disk of its own, Docker would take the hidden one for a volume.
@@ -103,36 +107,66 @@ export class KeptOriginals {
    * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
    */
   async delete(ctx: Ctx, original: KeptOriginal): Promise<void> {
-    const { kind, name } = original;
-    const directory = await this.find(ctx, original);
-    if (directory === null) return;
-    const users = await this.#usersOf(ctx, name, directory);
-    if (users.length > 0)
-      throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
-    const directories = this.#ownDirectoriesOf(original);
-    const check = async () => {
-      rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
-    };
-    if (kind === 'local volume') {
-      await check();
-      return this.#core.engine.remove(ctx, 'volumes', name);
-    }
-    await directories.inSeries(ctx, { read: [directory], written: [path.dirname(directory)] }, async () => {
-      await check();
-      await directories.discard(ctx, directory);
+    const [failure] = await this.deleteAll(ctx, [original], () => Promise.resolve());
+    if (failure) throw failure;
+  }
+
+  /** Like `delete`, but goes on after a failure, and returns those. The jobs share one container. */
+  async deleteAll<Original extends KeptOriginal>(
+    ctx: Ctx,
+    originals: readonly Original[],
+    onDeleted: (original: Original) => Promise<void>,
+  ): Promise<AppError[]> {
+    const failures: AppError[] = [];
+    const tryEach = <Item>(items: readonly Item[], work: (item: Item) => Promise<void>) =>
+      forEachConcurrently(items, AT_ONCE, (item) =>
+        work(item).catch((reason: unknown) => {
+          ctx.signal.throwIfAborted();
+          failures.push(AppError.from(reason));
+        }),
+      );
+    // Before the shared container exists, which mounts them all.
+    const containers = await this.#core.engine.list(ctx, 'containers');
+    const unused: { original: Original; directory: string }[] = [];
+    await tryEach(originals, async (original) => {
+      const directory = await this.find(ctx, original);
+      if (directory === null) return onDeleted(original);
+      rejectIfUsed(original, usersOf(containers, original.name, directory));
+      unused.push({ original, directory });
     });
+    if (unused[0] === undefined) return failures;
+
+    const directories = this.#ownDirectoriesOf(unused[0].original);
+    const deleteUnused = () =>
+      tryEach(unused, async ({ directory, original }) => {
+        rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
+        if (original.kind === 'directory') await directories.discard(ctx, directory);
+        else await this.#core.engine.remove(ctx, 'volumes', original.name);
+        await onDeleted(original);
+      });
+    const read = unused.flatMap(({ directory, original }) =>
+      original.kind === 'directory' ? directory : [],
+    );
+    const written = [...new Set(read.map((directory) => path.dirname(directory)))];
+    await (read.length === 0 ? deleteUnused() : directories.inSeries(ctx, { read, written }, deleteUnused));
+    return failures;
   }
 
   /** The originals of one import are handled side by side, so their jobs need names of their own. */
   #ownDirectoriesOf({ volume }: KeptOriginal): Directories {
     return this.#directoriesOf(`original-${volume.id}`);
   }
+}
 
-  async #usersOf(ctx: Ctx, name: string, directory: string): Promise<string[]> {
-    return (await this.#core.engine.list(ctx, 'containers'))
-      .filter(({ Mounts }) => Mounts.some(({ Name, Source }) => Name === name || isWithin(Source, directory)))
-      .map(nameOf);
-  }
+function usersOf(containers: readonly ContainerSummary[], name: string, directory: string): string[] {
+  return containers
+    .filter(({ Mounts }) => Mounts.some(({ Name, Source }) => Name === name || isWithin(Source, directory)))
+    .map(nameOf);
+}
+
+function rejectIfUsed({ name }: KeptOriginal, users: readonly string[]): void {
+  if (users.length > 0)
+    throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
 }
 
 function rejectIfChanged(

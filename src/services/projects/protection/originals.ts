@@ -4,7 +4,6 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import { AppError } from '../../../errors.js';
 import { forEachConcurrently } from '../../../lib/concurrently.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import { describeUnhidden, type Imports, type KeptOriginal } from '../../imports/front.js';
@@ -83,20 +82,16 @@ export class ProjectOriginals {
    */
   async prune(ctx: Ctx, project: string, agreed: readonly string[]): Promise<PrunedOriginals> {
     const originals = (await this.#find(ctx, project)).filter(({ name }) => agreed.includes(name));
-    const deleted = new Map<ProjectOriginal, OriginalView>();
-    const failures: string[] = [];
-    await forEachConcurrently(originals, AT_ONCE, async (original) => {
-      try {
-        const view = this.#viewOf(original, await this.#findVolumesWithData(ctx, [original]));
-        await this.#imports.originals.delete(ctx, original);
-        deleted.set(original, view);
-        await this.#forget(project, original);
-      } catch (reason) {
-        ctx.signal.throwIfAborted();
-        failures.push(AppError.from(reason).message);
-      }
+    const withData = await this.#findVolumesWithData(ctx, originals);
+    const deleted = new Set<ProjectOriginal>();
+    const failures = await this.#imports.originals.deleteAll(ctx, originals, (original) => {
+      deleted.add(original);
+      return this.#forget(project, original);
     });
-    return { deleted: originals.flatMap((one) => deleted.get(one) ?? []), failures };
+    return {
+      deleted: originals.filter((one) => deleted.has(one)).map((one) => this.#viewOf(one, withData)),
+      failures: failures.map(({ message }) => message),
+    };
   }
 
   async #findVolumes(ctx: Ctx, project: string): Promise<ProjectOriginal[]> {
