@@ -40,16 +40,26 @@ export async function resolveLinks(root: string, file: string): Promise<string> 
   return (await followLinks(root, file)) ?? path.join('/', file);
 }
 
-/** Like `resolveLinks`, but returns null for a loop of links, or a chain that is too long. */
-export async function followLinks(root: string, file: string): Promise<string | null> {
+/**
+ * Like `resolveLinks`, but returns null for a loop of links, or a chain that is too long.
+ * @param plain the paths that are known to be no links, for several calls in a row. It adds to them
+ */
+export async function followLinks(
+  root: string,
+  file: string,
+  plain = new Set<string>(),
+): Promise<string | null> {
   const names = file.split('/');
   let real = '/';
   for (let count = 0; count < MAX_NAMES && names.length > 0; count += 1) {
     // `..` leads to the parent of what a link names, so it is resolved only after the names before it.
     const next = joinPaths(real, names.shift() ?? '');
-    const target = next === real ? null : await readlink(joinPaths(root, next)).catch(() => null);
-    if (target === null) real = next;
-    else names.unshift(...target.split('/'));
+    const isPlain = next === real || plain.has(next);
+    const target = isPlain ? null : await readlink(joinPaths(root, next)).catch(() => null);
+    if (target === null) {
+      plain.add(next);
+      real = next;
+    } else names.unshift(...target.split('/'));
     if (target?.startsWith('/')) real = '/';
   }
   return names.length === 0 ? real : null;

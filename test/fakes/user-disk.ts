@@ -77,6 +77,11 @@ export class FakeDisk implements UserDisk {
     return Promise.resolve(this.#resolve(file));
   }
 
+  async targetsOf(files: readonly string[]): Promise<Record<string, string>> {
+    const found = await Promise.all(files.map(async (file) => [file, await this.targetOf(file)] as const));
+    return Object.fromEntries(found.filter(([, target]) => Boolean(target)));
+  }
+
   isMissing(file: string): Promise<boolean> {
     return Promise.resolve(!this.files.has(file));
   }

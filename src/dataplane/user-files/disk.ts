@@ -42,6 +42,8 @@ export interface UserDisk {
    * nothing, so use the result only to compare it.
    */
   targetOf(file: string): Promise<string | null>;
+  /** Like `targetOf`, by path. It looks at each common directory once, and leaves out those without an answer. */
+  targetsOf(files: readonly string[]): Promise<Record<string, string>>;
   /** True only if its disk answers that nothing is where the path leads. It opens nothing. */
   isMissing(file: string): Promise<boolean>;
   /** Returns the mountpoints of the host's disks and shares, except `/`. It waits for none of them. */
@@ -100,6 +102,12 @@ const PROBE_MS = 5000;
 /** The hung share of one container must stop no other project, and take only one thread. */
 function shareOf(file: string): string {
   return file.split('/', 3).join('/');
+}
+
+function findTarget(root: string, file: string, plain?: Set<string>): Promise<string | null> {
+  // Linux follows longer chains, so such a path must equal no real one.
+  const follow = async () => (await followLinks(root, file, plain)) ?? 'a chain of too many links';
+  return onDisk(shareOf(file), follow).catch(() => null);
 }
 
 export class HostDisk implements UserDisk, UserArchives {
@@ -182,14 +190,23 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   async targetOf(file: string): Promise<string | null> {
+    return findTarget(await this.#deps.findRoot(), file);
+  }
+
+  async targetsOf(files: readonly string[]): Promise<Record<string, string>> {
     const root = await this.#deps.findRoot();
-    // Linux follows longer chains, so such a path must equal no real one.
-    const follow = async () => (await followLinks(root, file)) ?? 'a chain of too many links';
-    return onDisk(shareOf(file), follow).catch(() => null);
+    const plain = new Set<string>();
+    const targets: Record<string, string> = {};
+    for (const file of files) {
+      const target = await findTarget(root, file, plain);
+      if (target !== null) targets[file] = target;
+    }
+    return targets;
   }
 
   async isMissing(file: string): Promise<boolean> {
-    const [root, target] = [await this.#deps.findRoot(), await this.targetOf(file)];
+    const root = await this.#deps.findRoot();
+    const target = await findTarget(root, file);
     if (target?.startsWith('/') !== true) return false;
     const find = () => unlessMissing(lstat(path.join(root, target)));
     return (await onDisk(shareOf(file), find).catch(() => undefined)) === null;
@@ -204,11 +221,11 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   async writablePaths(ctx: Ctx): Promise<string[]> {
-    const real: string[] = [];
     const found = await Promise.all(this.#finders.map((find) => find(ctx)));
-    for (const source of new Set(found.flat())) real.push((await this.targetOf(source)) ?? source);
+    const sources = [...new Set(found.flat())];
+    const targets = await this.targetsOf(sources);
     // With `/` among them, no link of the host would be root's own.
-    return real.filter((one) => one !== '/');
+    return sources.map((source) => targets[source] ?? source).filter((one) => one !== '/');
   }
 
   async withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T> {

@@ -64,16 +64,6 @@ function filesOn(node: string, { deployment: { files, home = node } }: Definitio
   return home === node ? files.filter((file) => file.copy !== null && !hasNoData(file.path)) : [];
 }
 
-/** Returns where paths lead now. It skips a disk that does not answer: whoever reads there notices that. */
-export async function resolvePaths(disk: UserDisk, paths: readonly string[]): Promise<RealPaths> {
-  const found: Record<string, string> = {};
-  for (const one of paths) {
-    const target = await disk.targetOf(one);
-    if (target !== null) found[one] = target;
-  }
-  return found;
-}
-
 /**
  * Returns the agreed paths of a project, with those that are new in its stored definition.
  * @param found where the paths of that definition lead now
@@ -92,7 +82,7 @@ export async function withNewPaths(
   const withoutNewLink = Object.entries(found).filter(
     ([named, now]) => (realPathBy(agreed, named) ?? now) === now,
   );
-  return { ...Object.fromEntries(withoutNewLink), ...(await resolvePaths(disk, mounted)), ...agreed };
+  return { ...Object.fromEntries(withoutNewLink), ...(await disk.targetsOf(mounted)), ...agreed };
 }
 
 /** Returns the paths that lead elsewhere than agreed, without those below another one that moved alike. */

@@ -18,14 +18,7 @@ import type { SavedContainer } from '../../docker/saved-container.js';
 import { asText } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../lib/work-queue.js';
-import {
-  findChanges,
-  pathsOf,
-  type RealPaths,
-  realPathsOfFiles,
-  resolvePaths,
-  withNewPaths,
-} from './agreed-paths.js';
+import { findChanges, pathsOf, type RealPaths, realPathsOfFiles, withNewPaths } from './agreed-paths.js';
 import type { Core } from '../core.js';
 import type { Definitions } from './definition/definitions.js';
 import {
@@ -157,7 +150,7 @@ export class ProjectTracker {
   /** Inspects the projects with a path that leads elsewhere, or is gone. Docker has no event for that. */
   async checkPaths(): Promise<void> {
     for (const [project, last] of this.#lastPaths) {
-      const found = await resolvePaths(this.#deps.userDisk, Object.keys(last));
+      const found = await this.#deps.userDisk.targetsOf(Object.keys(last));
       if (!isDeepStrictEqual(found, last)) this.#queue.add(project);
     }
     for (const [project, { files, missing }] of this.#lastFiles)
@@ -363,9 +356,9 @@ export class ProjectTracker {
   ): Promise<ProjectState> {
     const { userDisk, node } = this.#deps;
     const { definition } = deployed;
-    const ofDeployed = await resolvePaths(userDisk, pathsOf(deployed, node));
+    const ofDeployed = await userDisk.targetsOf(pathsOf(deployed, node));
     const edited = present ? pathsOf(present, node).filter((one) => !(one in ofDeployed)) : [];
-    const resolved = { ...ofDeployed, ...(await resolvePaths(userDisk, edited)) };
+    const resolved = { ...ofDeployed, ...(await userDisk.targetsOf(edited)) };
     this.#lastPaths.set(definition.project, resolved);
 
     // Root has named these with `protect --keep`.

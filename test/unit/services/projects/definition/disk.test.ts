@@ -73,6 +73,13 @@ it('does not take a long chain of links for the path at which it begins', async 
   expect([null, `${REAL_CONFIG}/sub`]).not.toContain(await disk.targetOf(`${CONFIG}/sub`));
 });
 
+it('finds the same targets for several paths as for each alone', async () => {
+  link(`${CONFIG}/up`, '..');
+  const files = [`${CONFIG}/up/x`, `${CONFIG}/sub`, `${REAL_CONFIG}/up/y`, `${CONFIG}/up/x/../z`, '/srv'];
+  const alone = await Promise.all(files.map(async (file) => [file, await disk.targetOf(file)] as const));
+  expect(await disk.targetsOf(files)).toEqual(Object.fromEntries(alone));
+});
+
 describe('a file', () => {
   it('is missing if nothing is where its path leads on the host', async () => {
     link(`${CONFIG}/absolute`, '/srv/wiki/.env');
