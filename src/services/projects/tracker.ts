@@ -12,13 +12,10 @@ import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
-import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
+import { PROJECT_LABEL } from '../../docker/container-labels.js';
 import type { StreamItem } from '../../docker/docker-event.js';
-import type { SavedContainer } from '../../docker/saved-container.js';
-import { asText } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../lib/work-queue.js';
-import { findChanges, pathsOf, type RealPaths, realPathsOfFiles, withNewPaths } from './agreed-paths.js';
 import type { Core } from '../core.js';
 import type { Definitions } from './definition/definitions.js';
 import {
@@ -36,11 +33,13 @@ import { reviewLosses } from './losses/review.js';
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
 import { observeProjectVolumes } from './observed-volumes.js';
+import { PathWatch } from './path-watch.js';
 import { findUnmountedLogs } from './places/database-logs.js';
 import { findUserDisks } from './places/disks.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
+import { readServiceLabels } from './places/service-labels.js';
 import { copySmallDirectories } from './places/small-directories.js';
 import { measureOwnDirectories } from './places/measurement.js';
 import { afterReturnTo } from './snapshots/history.js';
@@ -72,9 +71,6 @@ export interface InspectOptions {
   readonly accepted?: readonly PathChange[];
 }
 
-/** Has the paths in a container whose data is left out, with commas between them. */
-const EXCLUDE_LABEL = 'openebs.exclude';
-const STOP_LABEL = 'docker-volume-backup.stop-during-backup';
 /** The key that asks for a search among all containers. No project has this name. */
 const ALL = '*';
 /** Compose creates the containers of a project within a moment. */
@@ -85,20 +81,18 @@ const MAX_RECORDED_CHANGES = 5;
 export class ProjectTracker {
   readonly #deps: TrackerDeps;
   readonly #queue: WorkQueue;
+  readonly #paths: PathWatch;
   readonly #locks = new KeyedMutex();
   /** By project: the record that this process has written last. */
   readonly #published = new Map<string, string>();
   /** By project: what its state file has. Schedules ask each minute, and read only memory. */
   readonly #states = new Map<string, ProjectState>();
-  /** By project: where its paths led at its last inspection. */
-  readonly #lastPaths = new Map<string, RealPaths>();
-  /** By project: its watched files, and which of them were missing at its last inspection. */
-  readonly #lastFiles = new Map<string, { readonly files: string[]; readonly missing: string[] }>();
   readonly #listeners: ((project: string) => void)[] = [];
   readonly #inspectionListeners: ((name: string, project: Project | null) => void)[] = [];
 
   constructor(life: Ctx, deps: TrackerDeps) {
     this.#deps = deps;
+    this.#paths = new PathWatch(deps);
     this.#queue = new WorkQueue(life, {
       what: 'read the definition of a project',
       run: (key) => (key === ALL ? this.#addAll(life) : this.inspect(life, key)).then(() => null),
@@ -149,13 +143,8 @@ export class ProjectTracker {
 
   /** Inspects the projects with a path that leads elsewhere, or is gone. Docker has no event for that. */
   async checkPaths(): Promise<void> {
-    for (const [project, last] of this.#lastPaths) {
-      const found = await this.#deps.userDisk.targetsOf(Object.keys(last));
-      if (!isDeepStrictEqual(found, last)) this.#queue.add(project);
-    }
-    for (const [project, { files, missing }] of this.#lastFiles)
-      if (!isDeepStrictEqual(await findMissing(this.#deps, project, files), missing))
-        this.#queue.add(project);
+    for (const project of this.#paths.projects())
+      if (await this.#paths.hasChanged(project)) this.#queue.add(project);
   }
 
   /**
@@ -247,7 +236,7 @@ export class ProjectTracker {
     } = state ?? (await this.#deps.store.findState(definition.project)) ?? {};
     const labels = new Map<string, ServiceLabels>();
     for (const container of definition.containers)
-      labels.set(container.service, await this.#labelsOf(ctx, container));
+      labels.set(container.service, await readServiceLabels(ctx, this.#deps.engine, container));
     const hasPaths = definition.volumes.some(({ path }) => path !== undefined);
     const mountpoints = hasPaths ? await findUserDisks(this.#deps) : [];
     return placesOf({
@@ -329,11 +318,11 @@ export class ProjectTracker {
     places = [...places, ...untrusted];
     const project = options.readsFiles && present ? present : { ...deployed, places };
     if (!isFollowed) return project;
-    state = await this.#comparePaths(deployed, present, options.accepted);
+    state = await this.#paths.compare(deployed, present, options.accepted);
     state = { ...state, hasUntrustedEdits: untrusted.length > 0 ? true : undefined };
     const deleted = present ? lossesOfFiles(deployed, present, missing) : [];
     state = reviewLosses(this.#deps.records, { ...deployed, state }, deleted);
-    this.#lastFiles.set(name, { files, missing });
+    this.#paths.noteFiles(name, { files, missing });
 
     if (JSON.stringify(projectStateShape.parse(state)) !== JSON.stringify(stored))
       await this.#saveState(name, state);
@@ -346,36 +335,6 @@ export class ProjectTracker {
   async #withPresentFiles(ctx: Ctx, project: Project): Promise<Project> {
     const definition = await this.#deps.definitions.withPresentFiles(ctx, project.definition);
     return { ...project, definition, places: await this.placesOf(ctx, definition, project.state) };
-  }
-
-  /** Returns the state with the paths that are new in the stored definition, and with all changes. */
-  async #comparePaths(
-    deployed: Project,
-    present: Project | null,
-    accepted: readonly PathChange[] = [],
-  ): Promise<ProjectState> {
-    const { userDisk, node } = this.#deps;
-    const { definition } = deployed;
-    const ofDeployed = await userDisk.targetsOf(pathsOf(deployed, node));
-    const edited = present ? pathsOf(present, node).filter((one) => !(one in ofDeployed)) : [];
-    const resolved = { ...ofDeployed, ...(await userDisk.targetsOf(edited)) };
-    this.#lastPaths.set(definition.project, resolved);
-
-    // Root has named these with `protect --keep`.
-    const kept = Object.entries(resolved).filter(([one]) => deployed.state.protection?.kept.includes(one));
-    const wanted = { ...ofDeployed, ...Object.fromEntries(kept) };
-    const state = { ...deployed.state, realPaths: await withNewPaths(userDisk, deployed, wanted) };
-    const found = { ...resolved, ...(present && realPathsOfFiles(present.definition, node)) };
-    const changes = findChanges({ ...deployed, state }, found);
-    if (changes.length === 0) return { ...state, changedPaths: undefined };
-    if (!isDeepStrictEqual(changes, accepted)) return { ...state, changedPaths: changes };
-    // Only what was compared is accepted, and a reading can differ from the walk before it.
-    const agreed = Object.entries(found).filter(([one]) => one in resolved);
-    return {
-      ...state,
-      realPaths: { ...state.realPaths, ...Object.fromEntries(agreed) },
-      changedPaths: undefined,
-    };
   }
 
   async #readState(project: string): Promise<ProjectState | null> {
@@ -464,8 +423,7 @@ export class ProjectTracker {
 
   async #withdraw(ctx: Ctx, project: string): Promise<void> {
     const { node, projectRecords } = this.#deps;
-    this.#lastPaths.delete(project);
-    this.#lastFiles.delete(project);
+    this.#paths.forget(project);
     const isRecorded = projectRecords.known().some((one) => one.node === node && one.name === project);
     if (isRecorded || this.#published.has(project))
       await projectRecords.change(ctx, project, () => undefined);
@@ -476,21 +434,6 @@ export class ProjectTracker {
     await this.#deps.store.forget(project);
     this.#states.delete(project);
     await this.#withdraw(ctx, project);
-  }
-
-  /** An image must not be able to keep its own data out of the backups. */
-  async #labelsOf(ctx: Ctx, { image, spec }: SavedContainer): Promise<ServiceLabels> {
-    const labels = labelsOf(spec);
-    const isLabeled = EXCLUDE_LABEL in labels || STOP_LABEL in labels;
-    const inspected = isLabeled ? await this.#deps.engine.inspect(ctx, 'images', image.id) : null;
-    const own = (name: string) =>
-      inspected && labelsOf(inspected)[name] !== labels[name] ? asText(labels[name]) : '';
-    return {
-      excluded: own(EXCLUDE_LABEL)
-        .split(',')
-        .map((target) => target.trim().replace(/(.)\/+$/, '$1')),
-      stopsForBackup: !['', 'false'].includes(own(STOP_LABEL)),
-    };
   }
 }
 
