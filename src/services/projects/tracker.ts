@@ -147,6 +147,12 @@ export class ProjectTracker {
       if (await this.#paths.hasChanged(project)) this.#queue.add(project);
   }
 
+  /** True if the last inspection has found no changed path, and nothing has happened since. */
+  async hasSamePaths(project: string): Promise<boolean> {
+    if (this.#queue.has(project) || this.#states.get(project)?.changedPaths !== undefined) return false;
+    return !(await this.#paths.hasChanged(project));
+  }
+
   /**
    * Returns the protected projects of this host, without stray copies. Any host can write a record, so their
    * protection comes from the files of this host. All that acts by itself for a project asks here.

@@ -19,8 +19,10 @@ export const inspectProject: Run<unknown, JsonOf<typeof inspectedProjectJson>> =
   context,
 ) => {
   const open = await openProject(context, project);
-  const inspection = await open.admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
-  const originals = await findOriginals(context.admin, open);
+  const [inspection, originals] = await Promise.all([
+    open.admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS),
+    findOriginals(context.admin, open),
+  ]);
   return {
     document: { ...inspection, originals },
     text: describeProject(inspection) + (originals.length > 0 ? `\n${describeOriginals(originals)}` : ''),

@@ -72,7 +72,8 @@ export class ProjectRollbacks implements RollbackRequests {
     const { project, keepData = false, dataOnly = false, onDisk } = request;
     const saved = await this.#savedOf(request);
     const running = await this.#findRunning(ctx, request);
-    if (!running) await this.#checkPaths(ctx, project);
+    // `begin` inspects the project in any case.
+    if (!running && !(await deps.tracker.hasSamePaths(project))) await this.#checkPaths(ctx, project);
     const plan: RollbackPlan = {
       project,
       snapshot: summaryOf(saved),
