@@ -36,8 +36,8 @@ export async function findHostRoot(view: View): Promise<string> {
  * Like realpath(3), but below another root directory. It never fails: the path may be missing, and a loop of
  * links is left unresolved.
  */
-export async function resolveLinks(root: string, file: string): Promise<string> {
-  return (await followLinks(root, file)) ?? path.join('/', file);
+export async function resolveLinks(root: string, file: string, plain?: Set<string>): Promise<string> {
+  return (await followLinks(root, file, plain)) ?? path.join('/', file);
 }
 
 /**

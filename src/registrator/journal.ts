@@ -343,7 +343,7 @@ export class JournalIndex {
    */
   readonly #sizes = new Map<string, number>();
   #totalBytes = 0;
-  /** No key sorts after this one. A full journal is trimmed after each write, which must not read all keys. */
+  /** No key sorts after it. A full journal is trimmed after each write, which must not read all keys. */
   #lastKey = '';
 
   get size(): number {

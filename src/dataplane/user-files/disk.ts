@@ -42,7 +42,7 @@ export interface UserDisk {
    * nothing, so use the result only to compare it.
    */
   targetOf(file: string): Promise<string | null>;
-  /** Like `targetOf`, by path. It looks at each common directory once, and leaves out those without an answer. */
+  /** Like `targetOf`, by path, without those that get no answer. It looks at a common directory once. */
   targetsOf(files: readonly string[]): Promise<Record<string, string>>;
   /** True only if its disk answers that nothing is where the path leads. It opens nothing. */
   isMissing(file: string): Promise<boolean>;

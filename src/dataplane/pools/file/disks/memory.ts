@@ -28,6 +28,8 @@ class HostStorage {
   /** The host's root directory, as a path of the plugin. */
   readonly #root: string;
   readonly #mounts: readonly MountEntry[];
+  /** The paths that are no links. */
+  readonly #plain = new Set<string>();
 
   constructor(root: string, mounts: readonly MountEntry[]) {
     this.#root = root;
@@ -47,7 +49,7 @@ class HostStorage {
    * disk, or if the kind is unknown.
    */
   async ofPath(file: string, depth = 0): Promise<string | null> {
-    const mount = mountOf(this.#mounts, await resolveLinks(this.#root, file));
+    const mount = mountOf(this.#mounts, await resolveLinks(this.#root, file, this.#plain));
     if (mount === undefined || mount.source === VOLATILE || depth > MAX_DEPTH) return null;
     if (FILE_SYSTEMS.has(mount.type)) return mount.type;
     if (mount.type === 'overlay') {
