@@ -169,8 +169,16 @@ export class HostPopulator implements Populator {
     const { operation, hold } = volume.reservation ?? {};
     if (operation !== population.operation || hold !== 'mounted')
       await this.#reserve(ctx, population, volume, 'mounted');
+    // An import comes here several times for each volume, also while its containers are stopped.
+    else if (await this.#isWritable(volume)) return volume;
     await this.#deps.work.lockAndConverge(ctx, volume.name);
     return volume;
+  }
+
+  async #isWritable({ id, importedImage }: VolumeRecord): Promise<boolean> {
+    const { fileSystems, paths } = this.#deps;
+    const mount = await fileSystems.observe(paths.mountpoint(id), importedImage !== undefined);
+    return mount !== null && mount.prepared && !mount.readOnly;
   }
 
   async #flush(ctx: Ctx, { kind }: Population, volume: VolumeRecord): Promise<void> {
