@@ -3,7 +3,7 @@
  * itself. A test calls one decision. The ID of a volume is its first name.
  */
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
+import { onlyNamed, type Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
@@ -64,7 +64,7 @@ export class BareProject {
         nodeName: (node) => node,
       }),
       snapshots: stub<ProjectDeps['snapshots']>({
-        list: (_ctx, name) => Promise.resolve(parts.get(name)!),
+        list: (_ctx, name, only) => Promise.resolve(onlyNamed(parts.get(name)!, only)),
         remove: (_ctx, name, snapshot) => {
           this.removePart(name, snapshot);
           return Promise.resolve();

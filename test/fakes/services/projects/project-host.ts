@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
+import { onlyNamed, type Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
 import { AppError } from '../../../../src/errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
@@ -382,7 +382,10 @@ export class ProjectHost {
             : Promise.reject(new ShortageError('no room', 'default', 2 ** 30)),
         begin: (caller, { subject, volumes, name = '', project = '', parent }) =>
           operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project }, parent }),
-        list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),
+        list(_ctx, volume, only) {
+          const listed = all(volume).map(({ snapshot }) => snapshot);
+          return Promise.resolve(onlyNamed(listed, only));
+        },
         remove: (_ctx, volume, name) => {
           this.snapshots.set(
             volume,
