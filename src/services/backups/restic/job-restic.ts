@@ -57,7 +57,8 @@ import {
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
 import { originTagsOf, partsOf, pathInPart, sharedPrefixOf, sharedTagsOf } from './shared-snapshots.js';
-import { SnapshotList } from './snapshot-list.js';
+import type { SnapshotList } from './snapshot-list.js';
+import { LIST_BATCH, MAX_LIST_BYTES, SnapshotReader } from './snapshot-reader.js';
 
 export interface ResticParts {
   readonly commands: ResticCommands;
@@ -68,10 +69,6 @@ export interface ResticParts {
 /** A backup waits longer than the 30 minutes after which the lock of a dead host expires. */
 const BACKUP_WAIT_MINUTES = 45;
 const REMOVAL_WAIT_MINUTES = 10;
-const MAX_LIST_BYTES = 48 << 20;
-/** How many IDs one command lists, and how many of these commands may crash. Each takes about a second. */
-const LIST_BATCH = 500;
-const MAX_LIST_CRASHES = 50;
 /** An append-only repository refuses each removal, so it gets only the first batch of many thousands. */
 const FORGET_BATCH = 100;
 /** How long a check of the repository's ID stays valid. Each check costs a job. */
@@ -86,10 +83,12 @@ export class JobRestic implements Restic {
   /** By the ID of a backup. That never changes, and a restore asks for each. */
   readonly #located = new RecentMap<string, Located>(MAX_LOCATED);
   readonly #partFiles: PartFiles;
+  readonly #snapshots: SnapshotReader;
 
   constructor(parts: ResticParts) {
     this.#parts = parts;
     this.#partFiles = new PartFiles(parts.commands);
+    this.#snapshots = new SnapshotReader(parts.commands);
   }
 
   async list(ctx: Ctx, repository: Repository, options?: ListOptions): Promise<Backup[]> {
@@ -112,7 +111,7 @@ export class JobRestic implements Restic {
       throw reason;
     });
     const signal = AbortSignal.any([ctx.signal, rejected.signal]);
-    const reading = this.#readList({ ...ctx, signal }, repository, ids);
+    const reading = this.#snapshots.readList({ ...ctx, signal }, repository, ids);
     await Promise.allSettled([checking, reading]);
     await checking;
     const list = await reading;
@@ -136,68 +135,10 @@ export class JobRestic implements Restic {
     await this.#rejectOther(ctx, repository);
     const known = isFresh ? undefined : this.#located.get(id)?.type;
     if (known !== undefined) return known;
-    const list = await this.#readList(ctx, repository, [id]);
+    const list = await this.#snapshots.readList(ctx, repository, [id]);
     const backups = list.backups();
     this.#noteLocations(list, backups);
     return backups.find((one) => one.id === id)?.type ?? null;
-  }
-
-  async #readList(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {
-    const list = new SnapshotList();
-    try {
-      await this.#readSnapshots(
-        ctx,
-        repository,
-        list,
-        ids.length > 0 ? ['--', ...new Set(ids.map((id) => sharedPrefixOf(id) ?? id))] : [`--tag=${OWN_TAG}`],
-      );
-    } catch (reason) {
-      if (ids.length > 0 || !hasProblem(reason, 'failed')) throw reason;
-      return this.#listAroundCrashes(ctx, repository);
-    }
-    return list;
-  }
-
-  /**
-   * restic skips a snapshot that it cannot decrypt, but crashes on a file of less than 16 bytes. Halving the
-   * IDs finds such files.
-   */
-  async #listAroundCrashes(ctx: Ctx, repository: Repository): Promise<SnapshotList> {
-    const command = { words: ['list', 'snapshots'] };
-    const text = await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES);
-    const list = new SnapshotList();
-    let crashes = 0;
-    const hasRead = (ids: readonly string[]) =>
-      this.#readSnapshots(ctx, repository, list, ['--', ...ids]).then(
-        () => true,
-        (reason: unknown) => {
-          crashes += 1;
-          if (!hasProblem(reason, 'failed') || crashes > MAX_LIST_CRASHES) throw reason;
-          return false;
-        },
-      );
-    const read = async (ids: readonly string[]): Promise<void> => {
-      if (ids.length <= LIST_BATCH && (await hasRead(ids))) return;
-      if (ids.length <= 1) return;
-      const half = Math.ceil(ids.length / 2);
-      await read(ids.slice(0, half));
-      await read(ids.slice(half));
-    };
-    await read(text.match(/^[0-9a-f]{64}$/gm) ?? []);
-    return list;
-  }
-
-  async #readSnapshots(
-    ctx: Ctx,
-    repository: Repository,
-    list: SnapshotList,
-    filter: readonly string[],
-  ): Promise<void> {
-    const { commands } = this.#parts;
-    const onOutput = (chunk: Buffer) => {
-      if (!list.add(chunk)) throw repositoryError(commands.attemptOn(repository), 'too many backups');
-    };
-    await commands.run(ctx, repository, { words: ['snapshots', '--json', ...filter], onOutput });
   }
 
   async awaitUnlocked(ctx: Ctx, repository: Repository): Promise<void> {
@@ -365,7 +306,7 @@ export class JobRestic implements Restic {
     const found: FoundFile[] = [];
     for (let first = 0; first < ids.length; first += LIST_BATCH) {
       const batch = ids.slice(first, first + LIST_BATCH);
-      const shared = await this.#readShared(ctx, repository, batch);
+      const shared = await this.#snapshots.readShared(ctx, repository, batch);
       const parts = new Map(shared.backups().map((one) => [one.id, one]));
       const wanted = batch.flatMap((id) => {
         const part = parts.get(id);
@@ -407,7 +348,7 @@ export class JobRestic implements Restic {
   }
 
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
-    const shared = await this.#readShared(ctx, repository, ids);
+    const shared = await this.#snapshots.readShared(ctx, repository, ids);
     const removed = new Set(ids);
     const staying = new Set(
       shared.backups().flatMap(({ id }) => (removed.has(id) ? [] : sharedPrefixOf(id))),
@@ -456,7 +397,7 @@ export class JobRestic implements Restic {
   async #locate(ctx: Ctx, repository: Repository, id: string): Promise<Located> {
     if (sharedPrefixOf(id) === null) return this.#located.get(id) ?? { snapshotId: id };
     if (!this.#located.has(id)) {
-      const shared = await this.#readShared(ctx, repository, [id]);
+      const shared = await this.#snapshots.readShared(ctx, repository, [id]);
       this.#noteLocations(shared, shared.backups());
     }
     const located = this.#located.get(id);
@@ -473,15 +414,6 @@ export class JobRestic implements Restic {
         ...(sharedPrefixOf(one.id) !== null && { part: one.name }),
         hasNoSparseList: list.hasNoSparseList(one),
       });
-  }
-
-  /** Reads the shared snapshots that have any of these backups. */
-  async #readShared(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<SnapshotList> {
-    const prefixes = [...new Set(ids.flatMap((id) => sharedPrefixOf(id) ?? []))];
-    const list = new SnapshotList();
-    for (let first = 0; first < prefixes.length; first += LIST_BATCH)
-      await this.#readSnapshots(ctx, repository, list, ['--', ...prefixes.slice(first, first + LIST_BATCH)]);
-    return list;
   }
 
   /** Calls at the same time share one check. */
