@@ -89,7 +89,7 @@ export class BareSteps {
       records: stub<Core['records']>({
         fetch,
         change: () => Promise.resolve(),
-        unreserve: () => Promise.resolve(),
+        reservations: stub<Core['records']['reservations']>({ release: () => Promise.resolve() }),
       }),
       populator: this.#populator(),
       pathMounts: this.#pathMounts(),
