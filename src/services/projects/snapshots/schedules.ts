@@ -82,6 +82,8 @@ export class ProjectSnapshotSchedules implements Schedule {
     const taken = manifests.filter(({ kind, state }) => kind === 'schedule' && state === 'complete');
     const periods = duePeriods(await readSchedule(), taken, new Date());
     if (periods.length === 0) return;
+    // First, because the schedule then asks again each minute.
+    await rejectIfJustUpdated(ctx, deps, project);
     const objects = await observeProject(ctx, deps, project);
     if (!objects.containers.some(({ wasRunning }) => wasRunning)) {
       // An update or a backup stops them only for a moment, which must not cost the snapshot of this hour.
