@@ -12,7 +12,7 @@
 import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
+import { composeProjectOf } from '../../docker/container-labels.js';
 import { nameOf } from '../../docker/containers.js';
 import { checkSuccessors } from '../../docker/own-files.js';
 import { saveContainer } from '../../docker/saved-container.js';
@@ -27,7 +27,7 @@ import type { Core } from '../core.js';
 import { AT_ONCE } from './copies.js';
 import { type Comparison, type CopyPair, type Directories, markTime } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
-import { inspectUsers, RecreatedUsers, replacedAmong, saveAll } from './users.js';
+import { inspectUsers, RecreatedUsers, replacedAmong, saveAll, type WithMounts } from './users.js';
 
 export const exportPlanShape = z.object({
   /** The Compose project whose containers may be stopped, and created again. */
@@ -149,8 +149,7 @@ export class Export {
   ): Promise<readonly Container[]> {
     const { engine } = this.#core;
     const { project } = this.#plan;
-    const isUser = (one: Container) =>
-      !isOwnContainer(one) && engine.volumesOf(one).some((name) => this.#names().includes(name));
+    const isUser = (one: WithMounts) => engine.volumesOf(one).some((name) => this.#names().includes(name));
     const { users } = await inspectUsers(ctx, engine, isUser);
     const others: string[] = [];
     for (const user of rejectsOthers ? users : [])

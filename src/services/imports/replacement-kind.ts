@@ -16,7 +16,7 @@ import { ensureLabels } from '../../volumes/labels.js';
 import type { Core } from '../core.js';
 import type { LocalNames } from './local-names.js';
 import { DROPPED_LABELS, importPlanShape } from './plan.js';
-import { inspectUsers, RecreatedUsers, saveAll } from './users.js';
+import { inspectUsers, RecreatedUsers, saveAll, type WithMounts } from './users.js';
 
 const swapShape = z.object({
   /** Of the volume in the trash. */
@@ -69,7 +69,7 @@ export async function findUsersOf(
   { engine }: Core,
   swaps: readonly Swap[],
 ): Promise<readonly Container[]> {
-  const isUser = ({ Mounts }: Container) =>
+  const isUser = ({ Mounts }: WithMounts) =>
     Mounts.some(({ Name }) => swaps.some(({ name }) => name === Name));
   return (await inspectUsers(ctx, engine, isUser)).users;
 }

@@ -8,7 +8,7 @@ import { type DockerClient, inspectContainers } from '../../docker/client.js';
 import { mountsOf, usedContainersOf } from '../../docker/container-spec.js';
 import { restartBlockerOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
-import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
+import type { Container, ContainerSpec, ContainerSummary, Mount } from '../../docker/shapes.js';
 import { AppError, isTemporary } from '../../errors.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -26,12 +26,21 @@ import type { OperationContainers } from '../../operations/suspension/operation-
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
 import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
 
-/** The inspected containers of this host. */
+/** The containers of the users of this host. */
 interface HostContainers {
   /** Those that have a source of the import, and those that need them. */
   readonly users: readonly Container[];
-  readonly others: readonly Container[];
+  readonly others: readonly ContainerSummary[];
 }
+
+/** A container as the engine lists or inspects it. */
+export type WithMounts = Pick<Container, 'Mounts'>;
+
+/**
+ * By engine: the IDs of the containers that use no other one. That never changes, and only an inspection
+ * shows it. An import asks several times while its containers are stopped, and a host can have hundreds.
+ */
+const independent = new WeakMap<DockerClient, ReadonlySet<string>>();
 
 /**
  * Returns the containers that the import has to stop: those that have one of its sources, and those that
@@ -50,13 +59,18 @@ export async function findUsers(ctx: Ctx, engine: DockerClient, plan: ImportPlan
 export async function inspectUsers(
   ctx: Ctx,
   engine: DockerClient,
-  isUser: (container: Container) => boolean,
+  isUser: (container: WithMounts) => boolean,
 ): Promise<HostContainers> {
-  const ids = (await engine.userContainers(ctx)).map(({ id }) => id);
   // A job of an earlier process may still have a local volume.
-  const all = (await inspectContainers(ctx, engine, ids)).filter((one) => !isOwnContainer(one));
-  const users = withDependants(all.filter(isUser), all);
-  return { users, others: all.filter((one) => !users.includes(one)) };
+  const listed = (await engine.list(ctx, 'containers')).filter((one) => !isOwnContainer(one));
+  const known = listed.map(({ Id }) => Id).filter((id) => independent.get(engine)?.has(id));
+  const ids = listed.filter((one) => isUser(one) || !known.includes(one.Id)).map(({ Id }) => Id);
+  const inspected = await inspectContainers(ctx, engine, ids);
+  const learned = inspected.filter((one) => usedContainersOf(one).length === 0).map(({ Id }) => Id);
+  independent.set(engine, new Set([...known, ...learned]));
+
+  const users = withDependants(inspected.filter(isUser), inspected);
+  return { users, others: listed.filter((one) => !users.some(({ Id }) => Id === one.Id)) };
 }
 
 /** @throws `in_use` if one of them could not be started again */
@@ -79,7 +93,7 @@ export function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
 
-export function hasSource(container: Container, plan: ImportPlan): boolean {
+export function hasSource(container: WithMounts, plan: ImportPlan): boolean {
   const names = localNames(plan);
   const paths = plan.sources.flatMap(({ atPath, directory }) => (atPath ? [directory, atPath.named] : []));
   return container.Mounts.some(
@@ -104,7 +118,7 @@ function withDependants(users: readonly Container[], all: readonly Container[]):
 async function rejectWriters(
   ctx: Ctx,
   engine: DockerClient,
-  containers: readonly Container[],
+  containers: readonly ContainerSummary[],
   { sources }: ImportPlan,
 ): Promise<void> {
   const volumes = await engine.list(ctx, 'volumes');
@@ -112,11 +126,12 @@ async function rejectWriters(
     const volume = volumes.find((one) => one.Name === Name && one.Driver === 'local');
     return (volume && boundDirectoryOf(volume)) ?? Source;
   };
-  const running = containers.filter((one) => isRunning(one));
   for (const source of sources) {
     const { directory } = source;
     const canWrite = (mount: Mount) => mount.RW && reaches(pathOf(mount), source);
-    const writers = running.filter((one) => one.Mounts.some(canWrite));
+    const ids = containers.filter((one) => one.Mounts.some(canWrite)).map(({ Id }) => Id);
+    // Unlike the list, an inspection waits for a start in progress.
+    const writers = (await inspectContainers(ctx, engine, ids)).filter((one) => isRunning(one));
     if (writers.length > 0)
       throw new AppError(
         'in_use',

@@ -710,3 +710,16 @@ it('leaves the original where it is if Docker keeps new volumes in another layou
   expect(host.engine.directories.get(directoryOf('shop_db'))).toBe('db');
   expectContainers(host, ['shop_db', 'shop_files']);
 });
+
+it('inspects a container that has nothing to do with the import only once', async () => {
+  const host = await start();
+  host.engine.directories.set('/srv/app/uploads', 'photos');
+  await addContainer(host, 'other', { Binds: ['/srv/other:/data'] });
+  await host.engine.startContainer(ctx, 'other');
+  const { Id } = (await host.engine.inspect(ctx, 'containers', 'other'))!;
+  const inspect = vi.spyOn(host.engine, 'inspect');
+  expect(await importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' })).toMatchObject({
+    state: 'succeeded',
+  });
+  expect(inspect.mock.calls.filter(([, , key]) => key === Id)).toHaveLength(1);
+});
