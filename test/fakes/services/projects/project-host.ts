@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { definitionFormat } from '../../../../src/services/projects/model/definition.js';
 import { onlyNamed, type Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
 import { AppError } from '../../../../src/errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
@@ -417,3 +418,12 @@ export class ProjectHost {
     });
   }
 }
+
+function deepFreeze<Value>(value: Value): Value {
+  if (typeof value === 'object' && value !== null) Object.values(Object.freeze(value)).forEach(deepFreeze);
+  return value;
+}
+
+// The store gives one parsed definition to all its readers, so a test must fail if one of them changes it.
+const decodeDefinition = definitionFormat.decodeOrNull.bind(definitionFormat);
+definitionFormat.decodeOrNull = (text) => deepFreeze(decodeDefinition(text));

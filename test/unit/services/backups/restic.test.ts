@@ -270,6 +270,18 @@ describe('a list', () => {
       await expect(describeOne(ids[1]!, 2)).rejects.toThrow('is missing or too large');
     });
 
+    it('answers a fresh look from its own list, also if an older one ends meanwhile', async () => {
+      const existing = scripts['snapshots']!;
+      await restic.list(ctx, repository);
+      scripts['snapshots'] = (job) =>
+        job.command.includes('--') ? { code: 0, output: '[]' } : existing(job);
+      const [, type] = await Promise.all([
+        restic.list(ctx, repository, { isInUse: true }),
+        restic.typeOf(ctx, repository, ids[0]!, { isFresh: true }),
+      ]);
+      expect(type).toBeNull();
+    });
+
     it('notices a removal if the type must be fresh', async () => {
       await restic.list(ctx, repository);
       scripts['snapshots'] = () => ({ code: 0, output: '[]' });

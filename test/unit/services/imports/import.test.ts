@@ -718,8 +718,7 @@ it('inspects a container that has nothing to do with the import only once', asyn
   await host.engine.startContainer(ctx, 'other');
   const { Id } = (await host.engine.inspect(ctx, 'containers', 'other'))!;
   const inspect = vi.spyOn(host.engine, 'inspect');
-  expect(await importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' })).toMatchObject({
-    state: 'succeeded',
-  });
+  const begun = importVolume(host, { volume: 'uploads', from: '/srv/app/uploads' });
+  expect(await end(host, begun)).toMatchObject({ state: 'succeeded' });
   expect(inspect.mock.calls.filter(([, , key]) => key === Id)).toHaveLength(1);
 });

@@ -186,3 +186,14 @@ it('says which link backups refuse, before and after it is accepted', async () =
   ]);
   expect((await accept()).notes?.join()).toContain(refusal.message);
 });
+
+it('knows without an inspection whether the paths are still the agreed ones', async () => {
+  const { host, disk, changes } = await start();
+  const hasSamePaths = (project = 'wiki') => host.tracking.tracker.hasSamePaths(project);
+  await expect.poll(() => hasSamePaths(), { timeout: 10_000 }).toBe(true);
+  expect(await hasSamePaths('unknown')).toBe(false);
+  disk.links.set('/srv/media', '/mnt/two');
+  expect(await hasSamePaths()).toBe(false);
+  expect(await changes()).toHaveLength(1);
+  expect(await hasSamePaths()).toBe(false);
+});

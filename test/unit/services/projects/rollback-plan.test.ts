@@ -1,6 +1,6 @@
 /** The plan of a rollback, a rollback that keeps the data, and the check of the started containers. */
 import { setImmediate } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
 import {
@@ -341,4 +341,29 @@ it.each([
   const startup = await shop.service.rollbacks.checkStartup(ctx, ['shop-web']);
   const lists = (['failed', 'starting', 'unchecked'] as const).filter((list) => startup[list].length > 0);
   expect(lists.join()).toBe(wanted);
+});
+
+it('refuses the plan if a path has become a link since the last inspection', async () => {
+  await shop.tracking.tracker.inspect(ctx, 'shop', { isNamed: true });
+  await expect.poll(() => shop.tracking.tracker.hasSamePaths('shop'), { timeout: 10_000 }).toBe(true);
+  shop.disk.links.set('/srv/photos', '/etc');
+  await expect(plan()).rejects.toThrow('/srv/photos now leads to /etc');
+});
+
+it('gives a new snapshot no name that one of the volumes has', async () => {
+  const onDisk = deploymentOf(second);
+  const [good] = shop.snapshots.get('data')!;
+  const addToVolume = (name: string) =>
+    shop.snapshots.get('data')!.push({ ...good!, snapshot: { ...good!.snapshot, name } });
+  addToVolume('taken');
+  await expect(shop.service.snapshot(ctx, { project: 'shop', name: 'taken', onDisk })).rejects.toThrow(
+    'already has a snapshot taken',
+  );
+
+  vi.useFakeTimers({ toFake: ['Date'], now: new Date('2030-01-02T03:04:05Z') });
+  onTestFinished(() => void vi.useRealTimers());
+  addToVolume('20300102-030405');
+  const { snapshot } = await shop.service.snapshot(ctx, { project: 'shop', onDisk });
+  await shop.settled();
+  expect(snapshot.name).toMatch(/^20300102-030405.+/);
 });
