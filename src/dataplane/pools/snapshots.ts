@@ -41,7 +41,7 @@ export interface Snapshots {
   defragment?(ctx: Ctx, replica: Replica, holdMs: number): Promise<'ended' | 'interrupted'>;
   /**
    * Does a part of the work of the next `capture` with this name while the replica still has writers.
-   * `estimate` counts on that. `discard` deletes the result too.
+   * `estimate` counts on that if it finds the data fragmented. `discard` deletes the result too.
    * @throws as `capture`
    */
   prepareCapture?(ctx: Ctx, replica: Replica, name: string): Promise<void>;

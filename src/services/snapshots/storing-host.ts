@@ -164,7 +164,8 @@ class Captures {
     const cost = await poolOf(pools, volume).snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
     try {
-      if (isMounted) await poolOf(pools, volume).snapshots.prepareCapture?.(ctx, replicaOf(volume), name);
+      if (isMounted && cost.isFragmented)
+        await poolOf(pools, volume).snapshots.prepareCapture?.(ctx, replicaOf(volume), name);
       // A caller that has disconnected may already have started its next attempt.
       ctx.signal.throwIfAborted();
     } catch (reason) {

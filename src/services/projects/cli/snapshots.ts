@@ -37,8 +37,10 @@ export const snapshotProject: Run<YesOption, JsonOf<typeof projectSnapshotJson>>
 ) => {
   const open = await openProject(context, project);
   const { admin } = open;
-  const onDisk = await readDeployment(open, toComposeProject(open, context), open.view.mounted);
-  const cost = await admin.get('/v1/projects/:name/cost', { name: project });
+  const [onDisk, cost] = await Promise.all([
+    readDeployment(open, toComposeProject(open, context), open.view.mounted),
+    admin.get('/v1/projects/:name/cost', { name: project }),
+  ]);
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
   const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, onDisk, maxHoldMs };
   const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
