@@ -123,8 +123,11 @@ async function rejectWriters(
 ): Promise<void> {
   const volumes = await engine.list(ctx, 'volumes');
   const pathOf = ({ Name, Source }: Mount) => {
-    const volume = volumes.find((one) => one.Name === Name && one.Driver === 'local');
-    return (volume && boundDirectoryOf(volume)) ?? Source;
+    const volume = volumes.find((one) => one.Name === Name);
+    if (volume === undefined) return Source;
+    const bound = volume.Driver === 'local' ? boundDirectoryOf(volume) : null;
+    // A list of containers can leave out the source of a volume.
+    return bound ?? (Source || volume.Mountpoint);
   };
   for (const source of sources) {
     const { directory } = source;

@@ -722,3 +722,16 @@ it('inspects a container that has nothing to do with the import only once', asyn
   expect(await end(host, begun)).toMatchObject({ state: 'succeeded' });
   expect(inspect.mock.calls.filter(([, , key]) => key === Id)).toHaveLength(1);
 });
+
+it("refuses a volume's directory that a container writes to, also if the list lacks that source", async () => {
+  const host = await start();
+  const list = host.engine.list.bind(host.engine);
+  vi.spyOn(host.engine, 'list').mockImplementation(async (...call) => {
+    const found = await list(...call);
+    const json = JSON.stringify(found).replaceAll(/"Source":"[^"]*\/_data"/g, '"Source":""');
+    return JSON.parse(json) as typeof found;
+  });
+  await expect(importVolume(host, { volume: 'copy', from: directoryOf('shop_db') })).rejects.toThrow(
+    'is in use by db',
+  );
+});
