@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
+import { isOwnContainer } from '../../docker/container-labels.js';
 import { nameOf } from '../../docker/containers.js';
 import type { ContainerSummary } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
@@ -125,7 +126,7 @@ export class KeptOriginals {
           failures.push(AppError.from(reason));
         }),
       );
-    // Before the shared container exists, which mounts them all.
+    // Before the shared container exists, which mounts them all. So other jobs count too.
     const containers = await this.#core.engine.list(ctx, 'containers');
     const unused: { original: Original; directory: string }[] = [];
     await tryEach(originals, async (original) => {
@@ -137,19 +138,41 @@ export class KeptOriginals {
     if (unused[0] === undefined) return failures;
 
     const directories = this.#ownDirectoriesOf(unused[0].original);
-    const deleteUnused = () =>
-      tryEach(unused, async ({ directory, original }) => {
-        rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
-        if (original.kind === 'directory') await directories.discard(ctx, directory);
-        else await this.#core.engine.remove(ctx, 'volumes', original.name);
+    let hasBegun = false;
+    const deleteUnused = () => {
+      hasBegun = true;
+      return tryEach(unused, async ({ directory, original }) => {
+        await this.#deleteFound(ctx, directories, original, directory);
         await onDeleted(original);
       });
+    };
     const read = unused.flatMap(({ directory, original }) =>
       original.kind === 'directory' ? directory : [],
     );
     const written = [...new Set(read.map((directory) => path.dirname(directory)))];
-    await (read.length === 0 ? deleteUnused() : directories.inSeries(ctx, { read, written }, deleteUnused));
+    if (read.length === 0) await deleteUnused();
+    else
+      await directories.inSeries(ctx, { read, written }, deleteUnused).catch((reason: unknown) => {
+        if (hasBegun || ctx.signal.aborted) throw reason;
+        // One disk that does not answer must not keep the originals on the others.
+        return deleteUnused();
+      });
     return failures;
+  }
+
+  /** It may have waited for minutes, in which a user can have started a container to rescue a file. */
+  async #deleteFound(
+    ctx: Ctx,
+    directories: Directories,
+    original: KeptOriginal,
+    directory: string,
+  ): Promise<void> {
+    const { engine } = this.#core;
+    const containers = (await engine.list(ctx, 'containers')).filter((one) => !isOwnContainer(one));
+    rejectIfUsed(original, usersOf(containers, original.name, directory));
+    rejectIfChanged(original, directory, await directories.inspect(ctx, directory));
+    if (original.kind === 'directory') await directories.discard(ctx, directory);
+    else await engine.remove(ctx, 'volumes', original.name);
   }
 
   /** The originals of one import are handled side by side, so their jobs need names of their own. */

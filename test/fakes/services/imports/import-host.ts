@@ -159,6 +159,7 @@ export class ImportHost extends UndoCluster {
   duringMove: (move: RunningOperation<string>) => Promise<void> = () => Promise.resolve();
   projects = stub<ProjectService>({});
   protections = stub<Protections>({});
+  beforeSeries: () => Promise<unknown> = () => Promise.resolve();
   readonly #imports = new Map<string, Imports>();
 
   static override start(settings: Partial<VolumeDeps> = {}): Promise<ImportHost> {
@@ -263,7 +264,7 @@ export class ImportHost extends UndoCluster {
   }
 
   #directories(idOf: (volume: string) => string): Directories {
-    return createFakeDirectories(
+    const directories = createFakeDirectories(
       this.engine,
       this.world.contents,
       async (name, ctx, work, pair) => {
@@ -274,5 +275,6 @@ export class ImportHost extends UndoCluster {
       },
       idOf,
     );
+    return { ...directories, inSeries: (_ctx, _series, work) => this.beforeSeries().then(work) };
   }
 }

@@ -183,6 +183,20 @@ it('follows no link that has appeared since the question', async () => {
   expect([text, hiddenOn(host)]).toEqual(['deleted 1 original, and freed 5 bytes\n', [hidden]]);
 });
 
+it('keeps an original that a container begins to use before its turn', async () => {
+  const [host, hidden] = await startProtected();
+  host.beforeSeries = () => addService(host, 'rescuer', [`${hidden}:/old`]);
+  expect(await prune(host)).toMatchObject({ notes: [expect.stringContaining('is in use by rescuer')] });
+  expect(await namesOn(host)).toEqual([hidden]);
+});
+
+it('deletes each original alone if their shared container does not start', async () => {
+  const [host] = await startProtected();
+  host.beforeSeries = () => Promise.reject(new AppError('unavailable', 'a disk does not answer'));
+  await prune(host);
+  expect(await namesOn(host)).toEqual([]);
+});
+
 it('deletes only what the user has seen', async () => {
   const [host, hidden] = await startProtected();
   await host.protections.originals.prune(ctx, 'wiki', [VOLUME, `${DIRECTORY}/data`]);
