@@ -49,16 +49,20 @@ export class ReservationRecords {
     return this.#writeAll(ctx, changes);
   }
 
-  /** Ends the reservations of this operation. Skips each volume that has none. */
-  release(ctx: Ctx, names: readonly string[], operation: string): Promise<void> {
+  /**
+   * Ends the reservations of this operation. Skips each volume that has none.
+   * @throws the error for an unreadable record, after it has released the other volumes
+   */
+  async release(ctx: Ctx, names: readonly string[], operation: string): Promise<void> {
     const changes = [...new Set(names)].map((name) => ({
       touched: [keys.volume(name)],
       decide: () => {
-        const volume = this.#known.volume(name);
+        const volume = this.#known.readableVolume(name);
         return volume?.reservation?.operation === operation ? this.#decideToPut(volume, undefined) : null;
       },
     }));
-    return this.#writeAll(ctx, changes);
+    await this.#writeAll(ctx, changes);
+    for (const name of names) this.#known.volume(name);
   }
 
   #decideToReserve({ name, id }: VolumeKey, reservation: Reservation): Decision {

@@ -55,3 +55,11 @@ it('reserves all, and keeps what another host has just changed in one of them', 
   expect(await holders()).toEqual(VOLUMES.map(() => 'own'));
   expect((await read())[0]?.epoch).toBe(7);
 });
+
+it('releases the others if one record is damaged, and then says so', async () => {
+  const { host, reservations, holders } = await start();
+  await reservations.reserve(ctx, VOLUMES, OWN);
+  await host.write({ [keys.volume(FIRST.name)]: '{"schema":1}' });
+  await expect(reservations.release(ctx, NAMES, 'own')).rejects.toThrow('is damaged');
+  expect(await holders()).toEqual(VOLUMES.slice(1).map(() => undefined));
+});
