@@ -170,15 +170,15 @@ export class HostPopulator implements Populator {
     if (operation !== population.operation || hold !== 'mounted')
       await this.#reserve(ctx, population, volume, 'mounted');
     // An import comes here several times for each volume, also while its containers are stopped.
-    else if (await this.#isWritable(volume)) return volume;
+    else if (await this.#isWritable(ctx, volume)) return volume;
     await this.#deps.work.lockAndConverge(ctx, volume.name);
     return volume;
   }
 
-  async #isWritable({ id, importedImage }: VolumeRecord): Promise<boolean> {
-    const { fileSystems, paths } = this.#deps;
-    const mount = await fileSystems.observe(paths.mountpoint(id), importedImage !== undefined);
-    return mount !== null && mount.prepared && !mount.readOnly;
+  /** An idle file system still looks writable when its device has died. */
+  async #isWritable(ctx: Ctx, volume: VolumeRecord): Promise<boolean> {
+    const { device, mount } = await this.#deps.converger.using.observe(ctx, volume);
+    return device.state === 'ready' && mount?.device === device.path && mount.prepared && !mount.readOnly;
   }
 
   async #flush(ctx: Ctx, { kind }: Population, volume: VolumeRecord): Promise<void> {
