@@ -90,6 +90,9 @@ export class Export {
     await this.#users.keepFiles(ctx, this.#names());
     // From here on, no program of the host can write to a volume.
     await this.#operation.containers.unmountPaths(ctx, this.#names());
+    // Otherwise each series of jobs would attach and detach them all while the containers wait. It must come
+    // after `unmountPaths`, which finds such a program by a failed detach.
+    await this.#operation.hold(ctx, 'mounted');
     await this.#forEachPair(ctx, 'stopped', async (pair) => {
       await this.#copy(ctx, pair, { changedSince });
       if ((await this.#directories.compare(ctx, pair, { changedSince })) !== null)
@@ -184,8 +187,9 @@ export class Export {
       return { from, to: directory };
     }
     const spec = { Driver: 'local', DriverOpts: NEVER_PRUNED, Labels: { [COPY_LABEL]: this.#operation.id } };
-    if ((await this.#findCopy(ctx, one)) === null)
-      await engine.create(ctx, 'volumes', this.#copyOf(one), spec);
+    const found = await this.#findCopy(ctx, one);
+    if (found !== null) return { from, to: found };
+    await engine.create(ctx, 'volumes', this.#copyOf(one), spec);
     const to = await this.#findCopy(ctx, one);
     if (to === null) throw new AppError('unavailable', `the local volume ${this.#copyOf(one)} was removed`);
     return { from, to };

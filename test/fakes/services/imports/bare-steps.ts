@@ -169,6 +169,7 @@ export class BareSteps {
       checkpoint: () => checkpoint,
       saveCheckpoint: (_ctx, changes) => Promise.resolve(void (checkpoint = { ...checkpoint, ...changes })),
       reserve: () => Promise.resolve(),
+      hold: () => Promise.resolve(),
       release: () => Promise.resolve(void this.calls.push('release')),
       remark: (_ctx, ...remarks) => Promise.resolve(void (this.remarks = remarks)),
       reportProgress: () => undefined,
