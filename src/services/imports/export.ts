@@ -161,7 +161,7 @@ export class Export {
     if (others.length === 0) return users;
     throw new AppError(
       'in_use',
-      `containers outside of project ${project} use its volumes: remove ${few(others)} first`,
+      `containers outside of project ${project} use its volumes or its containers: remove ${few(others)} first`,
     );
   }
 
