@@ -301,7 +301,7 @@ export class ProjectTracker {
     }
     if (options.scans) {
       const unmeasured = places.filter(({ source }) => scans.get(source)?.omitted === undefined);
-      for (const [source, scan] of await this.#scan(ctx, unmeasured)) scans.set(source, scan);
+      for (const [source, scan] of await this.scan(ctx, unmeasured)) scans.set(source, scan);
       const unmountedLogs = await findUnmountedLogs(ctx, engine, definition.containers, scans);
       state = { ...state, databases: databasesOf(scans), unmountedLogs };
     }
@@ -355,8 +355,8 @@ export class ProjectTracker {
     this.#states.set(project, state);
   }
 
-  /** For the job, Docker would create a local volume that is missing. */
-  async #scan(ctx: Ctx, places: readonly Place[]): Promise<ReadonlyMap<string, Scan>> {
+  /** Looks into the places that backups read. For the job, Docker would create a missing local volume. */
+  async scan(ctx: Ctx, places: readonly Place[]): Promise<ReadonlyMap<string, Scan>> {
     const { config, engine, pauses, scan } = this.#deps;
     await pauses.awaitAllUrgent();
     const local = (await engine.list(ctx, 'volumes', { driver: ['local'] })).map(({ Name }) => Name);

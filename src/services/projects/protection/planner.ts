@@ -109,11 +109,11 @@ export class ProtectionPlanner {
     const { project } = request;
     const { ofPool, ofProject, ofVolumes } = await checkOptions(this.#deps, request);
     const inspected = await this.#inspect(ctx, project);
-    const { definition, scans, state } = inspected;
+    const { definition, state } = inspected;
     const savedProtection = state.protection ?? NO_PROTECTION;
 
     // Which places become volumes, and which volumes move.
-    const { choices, excluded, kept, places } = await this.#choose(ctx, inspected, request);
+    const { choices, excluded, kept, places, scans } = await this.#choose(ctx, inspected, request);
     const converted = choices.filter(({ reason }) => reason === null).map(({ place }) => place);
     const newVolumes = await this.#newVolumesOf(ctx, project, converted);
     const sources = newVolumes.map(({ source }) => source);
@@ -224,7 +224,7 @@ export class ProtectionPlanner {
   async #choose(ctx: Ctx, inspected: Project, request: ProtectRequest) {
     const { tracker } = this.#deps;
     const { project } = request;
-    const { definition, scans, state } = inspected;
+    const { definition, state } = inspected;
     const { contents, files, source } = definition.deployment;
     const { directory } = source;
     // A backup names the gaps of the files as they are now.
@@ -244,6 +244,7 @@ export class ProtectionPlanner {
     );
     // An answer can leave a place out, or accept a path.
     const places = await tracker.placesOf(ctx, definition, { ...state, protection });
+    const scans = await this.#scansOf(ctx, inspected, places);
     const foreignMounts = await this.#foreignMounts(ctx, definition);
     const sources = [...places.map((place) => place.source), ...foreignMounts.keys()];
     const paths = sources.filter((one) => one.startsWith('/'));
@@ -260,9 +261,21 @@ export class ProtectionPlanner {
       foreignMounts,
       realPaths,
       gitReasons: await findGitReasons(ctx, this.#deps, places),
-      mountBlockers: await this.#mountBlockersOf(ctx, inspected, realPaths),
+      mountBlockers: await this.#mountBlockersOf(ctx, { ...inspected, scans }, realPaths),
     });
-    return { choices, excluded: protection.excluded, kept: protection.kept, places };
+    return { choices, excluded: protection.excluded, kept: protection.kept, places, scans };
+  }
+
+  /** The inspection has not looked into a place that was left out until now. */
+  async #scansOf(
+    ctx: Ctx,
+    { places: former, scans }: Project,
+    places: readonly Place[],
+  ): Promise<Project['scans']> {
+    const isBack = ({ isLeftOut, key }: Place) =>
+      !isLeftOut && former.some((one) => one.key === key && one.isLeftOut);
+    if (!places.some(isBack)) return scans;
+    return new Map([...(await this.#deps.tracker.scan(ctx, places)), ...scans]);
   }
 
   async #mountBlockersOf(ctx: Ctx, { places, scans }: Project, realPaths: ReadonlyMap<string, string>) {

@@ -259,6 +259,17 @@ it('remembers what the user keeps and leaves out, and rejects bad input without 
   expect(await dataOf(host)).toEqual({ ...plain, '/index': converted['/index'] });
 });
 
+it.each([
+  ['./data', DATA],
+  ['cache', 'wiki_cache'],
+])('converts %s although an earlier protect has left it out', async (name, key) => {
+  const host = await startWiki();
+  await protect(host, { exclude: [name] });
+  expect(await protect(host, { convert: [name] })).toMatchObject({ state: 'succeeded' });
+  const { converted, excluded } = (await planOf(host)).protection;
+  expect([converted.includes(key), excluded]).toEqual([true, []]);
+});
+
 const WRONG_OPTIONS = [
   [{ backups: 'hourly:24' }, 'there is no option "backups"'],
   [{ update: '3' }, 'did you mean updates?'],
