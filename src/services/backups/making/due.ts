@@ -31,13 +31,12 @@ export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRe
 export function isProjectDue(
   { repositories }: BackupDeps,
   { protection }: ProjectRecord,
-  { plan, rank, summary }: Subject,
+  { plan, summary }: Subject,
 ): boolean {
   if (protection === undefined) return false;
   const now = new Date();
-  // `project protect` may have added places. The first repository gets these at once (schedules.ts).
-  const isOutdated =
-    rank === 'further' && (summary.scheduled?.at ?? '') < plan.since && plan.since <= now.toISOString();
+  // `project protect` may have added places.
+  const isOutdated = (summary.scheduled?.at ?? '') < plan.since && plan.since <= now.toISOString();
   return isDue(repositories, plan, isOutdated ? undefined : summary.scheduled, now);
 }
 

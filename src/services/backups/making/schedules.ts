@@ -85,7 +85,7 @@ export class BackupSchedules implements Schedule {
     };
   }
 
-  /** Begins the backup with which `project protect` ends. Null if the project has one of all its volumes. */
+  /** Begins the backup with which `project protect` ends. It saves only what has none of this period. */
   async beginFirst(ctx: Ctx, name: string, parent: Parent): Promise<OperationRecord | null> {
     const deps = this.#deps;
     if (knownRepositoryNames(deps.records).length === 0) return null;

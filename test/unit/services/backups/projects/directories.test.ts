@@ -435,6 +435,17 @@ it('gives the volumes of a protected project its schedule, and leaves out what t
   expect([daysOf(cluster, 'volume'), daysOf(cluster, 'directory')]).toEqual([['02', '03'], ['03']]);
 });
 
+it('backs a directory up on the same day on which protect has stopped leaving it out', async () => {
+  const cluster = await start({});
+  vi.setSystemTime('2026-03-01T00:30:00Z');
+  await protect(cluster, { options: { backup: 'daily:7' }, excluded: [LIBRARY] });
+  await checkOn(cluster, '2026-03-01');
+  vi.setSystemTime('2026-03-01T02:00:00Z');
+  await protect(cluster, { options: { backup: 'daily:7' } });
+  await cluster.checkSchedule('one', cluster.making('one').schedules);
+  expect([daysOf(cluster, 'volume'), daysOf(cluster, 'directory')]).toEqual([['01'], ['01']]);
+});
+
 it('backs up and reports a protected project whose only volume is left out', async () => {
   const cluster = await start({});
   vi.setSystemTime('2026-03-01T00:30:00Z');
