@@ -59,7 +59,7 @@ function goneBy({ type, action }: DockerEvent): Pick<Affected, 'isGone'> {
  * command for a job, and an inspection would slow that down.
  */
 export function canWait(event: DockerEvent, { kind }: Affected): boolean {
-  if (event.type === 'volume') return kind === 'volume' && ['mount', 'unmount'].includes(event.action);
+  if (event.type === 'volume') return kind === 'volume' && event.action === 'mount';
   // These networks give no address, and the container has an event of its own for its start and its end.
   if (event.type === 'network') return ['host', 'none'].includes(event.attributes['name'] ?? '');
   const role = roleInEvent(event.attributes);
