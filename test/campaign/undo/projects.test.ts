@@ -322,7 +322,7 @@ it('sets a new volume aside, and each way back that it prints returns to the new
 it('finishes a rollback without its command, and reports a snapshot that cannot be used', async () => {
   await openSmallShop('reported');
   // Otherwise `status` reports that an empty volume has replaced that of an earlier test.
-  await shop.run('docker openebs volume ls --deleted -q | xargs -r docker openebs volume rm --now');
+  await shop.run('docker openebs project accept shop --yes');
   const operations = () => shop.run('docker openebs operation ls');
   await shop.run('docker openebs snapshot create -p shop good --yes');
   shop.write('.env', 'WORD=new\n');

@@ -13,6 +13,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { Manifest } from '../model/manifest.js';
 import type { SavedVolume } from '../model/definition.js';
 import { findDeletedVolume, UsabilityCheck } from '../snapshots/usability.js';
+import { registerWithLabels } from '../sending/volume-labels.js';
 import { findHostProblems, type Present } from './host-check.js';
 import { findReturningLocals, nameOutOfTrash } from './volume-names.js';
 import { findSavedVolume, knownVolume } from '../snapshots/volume-operations.js';
@@ -218,8 +219,7 @@ async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: Sa
       : reason;
   });
   if (newName !== name) return `took the former volume ${name} out of the trash, as ${newName}`;
-  // The engine has forgotten the labels and options, by which Compose knows its volumes.
-  await deps.engine.create(ctx, 'volumes', name, spec);
+  await registerWithLabels(ctx, deps, { name, spec });
   return `took volume ${name} out of the trash`;
 }
 

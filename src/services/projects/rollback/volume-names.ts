@@ -12,6 +12,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { Manifest, RollbackStates } from '../model/manifest.js';
 import type { SavedVolume } from '../model/definition.js';
 import type { SetAsideVolume } from '../project-requests.js';
+import { registerWithLabels } from '../sending/volume-labels.js';
 import { findSavedVolume } from '../snapshots/volume-operations.js';
 
 /** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */
@@ -92,7 +93,7 @@ export async function restoreVolumeNames(
     if (kept.volumes.some((one) => one.name === name && one.spec.Driver === 'local'))
       await deps.localNames.rename(ctx, operation, { from: name, to: aside });
     await restoreName(ctx, deps, volume, aside);
-    await deps.engine.create(ctx, 'volumes', volume.name, volume.spec);
+    await registerWithLabels(ctx, deps, volume);
     const mount = deps.pathMounts.all().find((one) => one.volume === volume.name);
     if (mount && volume.id !== null) await deps.pathMounts.add(ctx, { ...mount, id: volume.id });
   }

@@ -51,6 +51,15 @@ export async function introduceVolumes(
   }
 }
 
+/**
+ * Tells this host's engine about a volume that has just got its name, with the labels and options by which
+ * Compose knows it. The registrator may have inspected it first.
+ */
+export async function registerWithLabels(ctx: Ctx, deps: ProjectDeps, volume: LabeledVolume): Promise<void> {
+  await deps.engine.create(ctx, 'volumes', volume.name, volume.spec);
+  await relabelVolume(ctx, deps, volume);
+}
+
 /** Replaces the labels that this host's engine has for a volume without containers. */
 export function relabelVolume(ctx: Ctx, deps: ProjectDeps, { name, spec }: LabeledVolume): Promise<void> {
   const create = () => deps.engine.create(ctx, 'volumes', name, spec);
