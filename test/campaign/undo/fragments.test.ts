@@ -22,7 +22,7 @@ async function createFragmented(type: PoolFileSystem, { isSharedByPlugin = true 
   const pool = host.startPools().of(name);
   const replica = {
     pool: name,
-    volumeId: `v${String(pools).padStart(9, '1')}`,
+    volumeId: `v${String(pools).padStart(9, '0')}`,
     sizeBytes: 2 * DATA_BYTES,
     generation: 1,
     isThick: false,
